@@ -91,7 +91,7 @@ impl App {
         retry_until_available("Kafka", || topics::create_topics(bootstrap, &topics), |_| true).await?;
         coordination.wait_for_settings().await;
         let cache = CacheClient::new(&config.caching.servers, identity, &settings.caching, cluster.as_ref())?;
-        let store = store.with_cache(&cache);
+        let store = store.with_cache(&cache).with_single_statement(settings.single_statement);
 
         let relay = relay::start(relay::Config {
             pacing: settings.relay,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use cache::Policy;
 use contracts::consistency::SessionKey;
-use coordination::settings::{DefineError, Definitions, Integer, Milliseconds};
-use messaging::{consumer::BatchSettings, relay};
+use coordination::settings::{DefineError, Definitions, Integer, Milliseconds, Setting};
+use messaging::{consumer::BatchSettings, database, relay};
 use service::{
     config::{CacheConfig, CommonConfig, DatabaseConfig},
     consistency,
@@ -99,6 +99,8 @@ pub struct Settings {
     pub locking: locking::Settings,
     /// The cache.
     pub caching: cache::Settings,
+    /// Whether batches are written with a single statement where possible.
+    pub single_statement: Setting<bool>,
 }
 
 impl Settings {
@@ -145,7 +147,8 @@ impl Settings {
         };
         let locking = locking::Settings::define(definitions, &config.locking)?;
         let caching = cache::Settings::define(definitions, config.caching.policy, config.caching.ttl)?;
-        Ok(Self { sweep, relay, consumer, reserver, locking, caching })
+        let single_statement = database::define_single_statement(definitions)?;
+        Ok(Self { sweep, relay, consumer, reserver, locking, caching, single_statement })
     }
 }
 

@@ -89,7 +89,7 @@ impl App {
         coordination.wait_for_settings().await;
         let cluster = coordination.candidate().map(|candidate| &candidate.cluster);
         let cache_client = CacheClient::new(&config.caching.servers, identity, &settings.caching, cluster)?;
-        let store = store.with_cache(&cache_client);
+        let store = store.with_cache(&cache_client).with_single_statement(settings.single_statement);
 
         let relay = relay::start(relay::Config {
             pacing: settings.relay,

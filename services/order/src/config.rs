@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use cache::Policy;
 use contracts::consistency::SessionKey;
-use coordination::settings::{DefineError, Definitions, Integer, Milliseconds};
-use messaging::{consumer::BatchSettings, relay};
+use coordination::settings::{DefineError, Definitions, Integer, Milliseconds, Setting};
+use messaging::{consumer::BatchSettings, database, relay};
 use service::{
     config::{CacheConfig, CommonConfig, DatabaseConfig},
     consistency,
@@ -122,6 +122,8 @@ pub struct Settings {
     pub consumer: BatchSettings,
     /// Settings of the cache.
     pub caching: cache::Settings,
+    /// Whether batches are written with a single statement where possible.
+    pub single_statement: Setting<bool>,
 }
 
 impl Settings {
@@ -151,6 +153,7 @@ impl Settings {
         let (max_messages, linger) = (config.consumer_batch_max, config.consumer_batch_wait);
         let consumer = BatchSettings::define(definitions, &SERVICE, max_messages, linger)?;
         let caching = cache::Settings::define(definitions, config.caching.policy, config.caching.ttl)?;
-        Ok(Self { commit, relay, consumer, caching })
+        let single_statement = database::define_single_statement(definitions)?;
+        Ok(Self { commit, relay, consumer, caching, single_statement })
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{fmt, ops::RangeInclusive, str::FromStr, time::Duration};
 
-use coordination::settings::{Choice, DefineError, Definitions, Milliseconds, Setting};
+use coordination::settings::{Choice, DefineError, Definitions, Flag, Milliseconds, Setting};
 use locks::Strategy;
 use service::{
     config::CommonConfig,
@@ -99,6 +99,8 @@ pub struct Settings {
     pub fallback: Setting<LockFallback>,
     /// See [`Config::timeout`].
     pub timeout: Setting<Duration>,
+    /// Whether orders for other products are decided while a batch waits for a contended product.
+    pub split_batches: Setting<bool>,
 }
 
 impl Settings {
@@ -128,6 +130,12 @@ impl Settings {
                 timeout,
                 "ms",
                 "Lock timeout; then a batch is retried, or a request answered with 503",
+            )?,
+            split_batches: definitions.define(
+                SERVICE.join("locks.split_batches"),
+                Flag { default: true },
+                "",
+                "Decide orders for other products while a batch waits for the lock of a contended product",
             )?,
         })
     }

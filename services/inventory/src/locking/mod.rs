@@ -98,11 +98,11 @@ impl StockLocks {
     }
 
     /// Locks the stock of these SKUs if it is free. Only the strategies `redis` and `redis-fenced` report the
-    /// conflicting SKU at once; with others the result is [`TryLock::Unknown`].
+    /// conflicting SKU at once; with others, or without [`Settings::split_batches`], the result is [`TryLock::Unknown`].
     pub async fn try_lock(&self, skus: impl IntoIterator<Item = &str>, parent: Option<TraceContext>) -> TryLock {
         let Ok(keys) = Keys::new(skus) else { return TryLock::Acquired(StockLockGuard(GuardKind::Empty)) };
         let reports_conflicts = matches!(self.settings.strategy.get(), Strategy::Redis | Strategy::RedisFenced);
-        if !reports_conflicts || self.outage.is_on() {
+        if !reports_conflicts || !self.settings.split_batches.get() || self.outage.is_on() {
             return TryLock::Unknown;
         }
         let request = Request::within(self.settings.timeout.get()).parent(parent);

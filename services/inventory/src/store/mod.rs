@@ -56,6 +56,7 @@ pub struct Store {
     pool: PgPool,
     options: PgConnectOptions,
     replicas: ReplicaRouter,
+    single_statement: Setting<bool>,
     caches: Caches,
     /// The write mode that this process has registered.
     write_mode: Arc<stock::RegisteredWriteMode>,
@@ -71,12 +72,24 @@ impl Store {
         let replica = databases.replica.as_ref();
         let replica_config = replica.map(|replica| ReplicaConfig::new(replica, APPLICATION, connections, max_age));
         let replicas = ReplicaRouter::new(&pool, replica_config.as_ref());
-        Self { pool, options, replicas, caches: Caches::disabled(), write_mode: Arc::default() }
+        Self {
+            pool,
+            options,
+            replicas,
+            single_statement: Setting::fixed(true),
+            caches: Caches::disabled(),
+            write_mode: Arc::default(),
+        }
     }
 
     /// Adds a cache for reads. It is updated after every change.
     pub fn with_cache(self, cache: &CacheClient) -> Self {
         Self { caches: Caches::new(cache), ..self }
+    }
+
+    /// Lets a live setting choose between a single statement and a transaction of several.
+    pub fn with_single_statement(self, single_statement: Setting<bool>) -> Self {
+        Self { single_statement, ..self }
     }
 
     /// Returns the identity of the database.

@@ -6,6 +6,7 @@ use std::{
 };
 
 use contracts::{OrderLine, consistency::Committed};
+use coordination::settings::Setting;
 use messaging::{BUCKETS, database::router, insert_outbox_sql, outbox, snapshot_columns};
 use service::idempotency::IdempotencyClaim;
 use sqlx::{
@@ -124,12 +125,13 @@ impl InsertOutcome {
 #[derive(Debug)]
 pub struct OrderWriter {
     options: PgConnectOptions,
+    single_statement: Setting<bool>,
     connection: Option<PgConnection>,
 }
 
 impl OrderWriter {
-    pub(super) fn new(options: PgConnectOptions) -> Self {
-        Self { options, connection: None }
+    pub(super) fn new(options: PgConnectOptions, single_statement: Setting<bool>) -> Self {
+        Self { options, single_statement, connection: None }
     }
 
     /// Inserts orders, idempotency keys and events in one transaction. Returns the outcome of each order, in the same
@@ -154,27 +156,29 @@ impl OrderWriter {
             Some(connection) => connection,
             None => trace_statement("CONNECT", trace, PgConnection::connect_with(&self.options)).await?,
         };
-        let result = insert_batch(&mut connection, &orders, attempt, span).await.map_err(Error::from);
+        let result = self.insert_batch(&mut connection, &orders, attempt, span).await.map_err(Error::from);
         if !result.as_ref().is_err_and(Error::is_transient) {
             self.connection = Some(connection);
         }
         result
     }
-}
 
-async fn insert_batch(
-    connection: &mut PgConnection,
-    orders: &[&NewOrder],
-    attempt: Attempt,
-    span: Option<&mut Span>,
-) -> Result<Committed<Vec<InsertOutcome>>, sqlx::Error> {
-    let trace = span.as_deref().and_then(Span::context);
-    if attempt == Attempt::First
-        && let Some(position) = insert_in_single_statement(connection, orders, trace).await?
-    {
-        return Ok(Committed::new(vec![InsertOutcome::Inserted; orders.len()], position));
+    async fn insert_batch(
+        &self,
+        connection: &mut PgConnection,
+        orders: &[&NewOrder],
+        attempt: Attempt,
+        span: Option<&mut Span>,
+    ) -> Result<Committed<Vec<InsertOutcome>>, sqlx::Error> {
+        let trace = span.as_deref().and_then(Span::context);
+        if attempt == Attempt::First
+            && self.single_statement.get()
+            && let Some(position) = insert_in_single_statement(connection, orders, trace).await?
+        {
+            return Ok(Committed::new(vec![InsertOutcome::Inserted; orders.len()], position));
+        }
+        insert_in_transaction(connection, orders, attempt, span).await
     }
-    insert_in_transaction(connection, orders, attempt, span).await
 }
 
 /// Inserts orders on their first attempt, with their keys and events, and returns their position. Returns `None`,

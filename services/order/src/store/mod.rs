@@ -45,6 +45,7 @@ pub struct Store {
     pool: PgPool,
     options: PgConnectOptions,
     replicas: ReplicaRouter,
+    single_statement: Setting<bool>,
     /// Cached orders.
     order_cache: ReadThroughCache<CachedOrder>,
 }
@@ -59,12 +60,23 @@ impl Store {
         let replica = databases.replica.as_ref();
         let replica_config = replica.map(|replica| ReplicaConfig::new(replica, APPLICATION, connections, max_age));
         let replicas = ReplicaRouter::new(&pool, replica_config.as_ref());
-        Self { pool, options, replicas, order_cache: ReadThroughCache::disabled() }
+        Self {
+            pool,
+            options,
+            replicas,
+            single_statement: Setting::fixed(true),
+            order_cache: ReadThroughCache::disabled(),
+        }
     }
 
     /// Adds a cache for reads.
     pub fn with_cache(self, cache: &CacheClient) -> Self {
         Self { order_cache: cache.read_through(), ..self }
+    }
+
+    /// Lets a live setting choose between a single statement and a transaction of several.
+    pub fn with_single_statement(self, single_statement: Setting<bool>) -> Self {
+        Self { single_statement, ..self }
     }
 
     /// Returns the identity of the database.
@@ -95,7 +107,7 @@ impl Store {
 
     /// Returns a writer with a connection of its own.
     pub fn writer(&self) -> OrderWriter {
-        OrderWriter::new(self.options.clone())
+        OrderWriter::new(self.options.clone(), self.single_statement.clone())
     }
 
     /// Sends pending cache updates and closes all connections of the pool.

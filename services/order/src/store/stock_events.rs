@@ -125,7 +125,12 @@ impl Store {
         let pool = started_at.elapsed();
         batch.with_spans(|span| span.set(wait::POOL, pool));
         let context = BatchContext { batch, now, read_back: self.order_cache.is_write_through() };
-        let outcome = match apply_in_single_statement(&mut connection, events, context).await? {
+        let applied = if self.single_statement.get() {
+            apply_in_single_statement(&mut connection, events, context).await?
+        } else {
+            None
+        };
+        let outcome = match applied {
             Some(outcome) => outcome,
             None => apply_in_transaction(&mut connection, events, context).await?,
         };

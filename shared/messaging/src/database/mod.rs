@@ -15,6 +15,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use coordination::{
+    Name,
+    settings::{DefineError, Definitions, Flag, Setting},
+};
 use opentelemetry::{
     KeyValue,
     metrics::{Gauge, UpDownCounter},
@@ -76,6 +80,15 @@ impl DatabaseUrl {
     pub fn connect_options(&self, service: &str) -> PgConnectOptions {
         self.0.clone().application_name(service).options(PLANNER_SETTINGS)
     }
+}
+
+/// Defines the live setting `database.single_statement`, which all services with a database share.
+///
+/// # Errors
+/// Returns an error if the setting is already defined.
+pub fn define_single_statement(definitions: &mut Definitions) -> Result<Setting<bool>, DefineError> {
+    let help = "Write a batch with one SQL statement where possible, instead of a transaction of several";
+    definitions.define(Name::literal("database.single_statement"), Flag { default: true }, "", help)
 }
 
 /// Creates a pool with at most this many connections. It connects on first use. Acquiring a connection times out after

@@ -149,7 +149,9 @@ impl Store {
         cancelled: CancelledLines,
         context: BatchContext<'_>,
     ) -> Result<BatchOutcome, StockUpdateError> {
-        let applied = if single_statement::is_eligible(part.batch(), context.guard, &self.write_mode) {
+        let applied = if self.single_statement.get()
+            && single_statement::is_eligible(part.batch(), context.guard, &self.write_mode)
+        {
             self.apply_in_single_statement(part, context).await?
         } else {
             None
