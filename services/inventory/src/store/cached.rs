@@ -116,15 +116,18 @@ pub(super) fn stock_level_written(
     }
 }
 
-pub(super) fn stock_written(stock: Stock, WritePosition { position, sees }: WritePosition) -> Change<CachedStock> {
-    Change::written(key(&stock.sku), stock, position, sees)
+pub(super) fn stock_written(
+    stock: Stock,
+    WritePosition { position, snapshot_position }: WritePosition,
+) -> Change<CachedStock> {
+    Change::written(key(&stock.sku), stock, position, snapshot_position)
 }
 
 pub(super) fn product_written(
     product: Product,
-    WritePosition { position, sees }: WritePosition,
+    WritePosition { position, snapshot_position }: WritePosition,
 ) -> Change<CachedProduct> {
-    Change::written(key(&product.sku), product, position, sees)
+    Change::written(key(&product.sku), product, position, snapshot_position)
 }
 
 #[cfg(test)]

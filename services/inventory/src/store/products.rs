@@ -161,10 +161,10 @@ impl Store {
             .fetch_optional(&mut *transaction);
         let Some(row) = trace_statement("INSERT products", trace, upserting).await? else {
             let query = sqlx::query(GET).bind(product.sku.as_str()).fetch_one(&mut *transaction);
-            let SnapshotResult { value, sight } =
+            let SnapshotResult { value, snapshot } =
                 SnapshotResult::from_row(&trace_statement("SELECT products", trace, query).await?)?;
             let ProductRow(unchanged) = value.ok_or(sqlx::Error::RowNotFound)?;
-            return Ok(Committed::new(PutOutcome::Unchanged(unchanged), sight.shows));
+            return Ok(Committed::new(PutOutcome::Unchanged(unchanged), snapshot.write_position));
         };
         let (ProductRow(stored), write) = (ProductRow::from_row(&row)?, WritePosition::from_row(&row)?);
         let created = stored.version == 1;

@@ -96,10 +96,10 @@ async fn list(server: &PgPool, filter: &OrderFilter) -> Result<SnapshotResult<Or
         };
         // One extra row shows whether there is a next page.
         let window = window(server, filter, lower_bound, end, limit + 1 - orders.len()).await?;
-        let combined = snapshot.map_or(window.sight, |snapshot| snapshot.combine(window.sight));
+        let combined = snapshot.map_or(window.snapshot, |snapshot| snapshot.combine(window.snapshot));
         snapshot = Some(combined);
         orders.extend(window.value.into_iter().map(|OrderRow(order)| order));
-        let page = |orders, next| Ok(SnapshotResult { value: OrderPage { orders, next }, sight: combined });
+        let page = |orders, next| Ok(SnapshotResult { value: OrderPage { orders, next }, snapshot: combined });
         if orders.len() > limit {
             orders.truncate(limit);
             let last = orders.last().map(|order: &StoredOrder| order.id);

@@ -182,8 +182,11 @@ fn cache_key(id: OrderId) -> Key<CachedOrder> {
 }
 
 /// Returns the cache update for a written order.
-pub(super) fn order_written(order: Order, WritePosition { position, sees }: WritePosition) -> Change<CachedOrder> {
-    Change::written(cache_key(order.id), order, position, sees)
+pub(super) fn order_written(
+    order: Order,
+    WritePosition { position, snapshot_position }: WritePosition,
+) -> Change<CachedOrder> {
+    Change::written(cache_key(order.id), order, position, snapshot_position)
 }
 
 /// Returns the cache update for a changed status. If the order was not read back, its entry is only invalidated.

@@ -241,9 +241,9 @@ impl Store {
         if outcome != CancelOutcome::Cancelled {
             // The locked row may be newer than the snapshot of the first query, so its position needs another one.
             let query = sqlx::query(SELECT_ORDER).bind(id.as_uuid()).fetch_one(&mut *transaction);
-            let snapshot: SnapshotResult<Option<OrderRow>> =
+            let result: SnapshotResult<Option<OrderRow>> =
                 SnapshotResult::from_row(&trace_statement("SELECT orders", trace, query).await?)?;
-            return Ok(Some((outcome, Committed::new(order, snapshot.sight.shows))));
+            return Ok(Some((outcome, Committed::new(order, result.snapshot.write_position))));
         }
         let cancelling = sqlx::query(UPDATE_CANCELLED)
             .bind(id.as_uuid())

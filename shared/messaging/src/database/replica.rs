@@ -143,16 +143,16 @@ impl Replica {
         &self,
         consistency: &ReadConsistency,
         min_position: u64,
-        SnapshotResult { value, sight }: SnapshotResult<T>,
+        SnapshotResult { value, snapshot }: SnapshotResult<T>,
     ) -> Result<ReadValue<T>, SkipReason> {
-        self.record_position(sight.sees);
-        let max_age = self.check_freshness(consistency, min_position, sight.sees)?;
+        self.record_position(snapshot.snapshot_position);
+        let max_age = self.check_freshness(consistency, min_position, snapshot.snapshot_position)?;
         Ok(ReadValue {
             value,
             freshness: Freshness {
                 served_by: ServedBy::Replica,
-                snapshot_position: sight.sees,
-                write_position: sight.shows,
+                snapshot_position: snapshot.snapshot_position,
+                write_position: snapshot.write_position,
                 max_age,
             },
         })

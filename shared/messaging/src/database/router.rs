@@ -115,15 +115,15 @@ impl ReplicaRouter {
         Ok(answer)
     }
 
-    fn primary_answer<T>(&self, SnapshotResult { value, sight }: SnapshotResult<T>) -> ReadValue<T> {
-        self.durable.record(sight.shows);
-        let snapshot_position = self.durable.clamp(sight.sees);
+    fn primary_answer<T>(&self, SnapshotResult { value, snapshot }: SnapshotResult<T>) -> ReadValue<T> {
+        self.durable.record(snapshot.write_position);
+        let snapshot_position = self.durable.clamp(snapshot.snapshot_position);
         ReadValue {
             value,
             freshness: Freshness {
                 served_by: ServedBy::Primary,
                 snapshot_position,
-                write_position: sight.shows,
+                write_position: snapshot.write_position,
                 max_age: Duration::ZERO,
             },
         }

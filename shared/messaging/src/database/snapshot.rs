@@ -46,9 +46,9 @@ macro_rules! snapshot_columns {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReadSnapshot {
     /// The result includes every write up to this position.
-    pub sees: u64,
+    pub snapshot_position: u64,
     /// Position of the newest write in the result; 0 if the result is empty.
-    pub shows: u64,
+    pub write_position: u64,
 }
 
 /// A query result and the snapshot it was read from.
@@ -57,7 +57,7 @@ pub struct SnapshotResult<T> {
     /// The result.
     pub value: T,
     /// The snapshot it was read from.
-    pub sight: ReadSnapshot,
+    pub snapshot: ReadSnapshot,
 }
 
 /// Converts a transaction ID, read as `pg_current_xact_id()::text::bigint`, to the position of its writes.
@@ -71,7 +71,7 @@ pub struct WritePosition {
     /// Position of the write.
     pub position: u64,
     /// Writes of other transactions up to this position were visible to the write.
-    pub sees: u64,
+    pub snapshot_position: u64,
 }
 
 impl WritePosition {
@@ -81,7 +81,7 @@ impl WritePosition {
     /// Returns an error if a column is missing.
     pub fn from_row(row: &PgRow) -> Result<Self, sqlx::Error> {
         let snapshot_xmin: i64 = row.try_get("snapshot_xmin")?;
-        Ok(Self { position: write_position(row.try_get("xid")?), sees: snapshot_xmin.cast_unsigned() })
+        Ok(Self { position: write_position(row.try_get("xid")?), snapshot_position: snapshot_xmin.cast_unsigned() })
     }
 }
 
@@ -119,7 +119,10 @@ impl ReadSnapshot {
     /// Returns the snapshot of a value derived from both results.
     #[must_use]
     pub fn combine(self, other: Self) -> Self {
-        Self { sees: self.sees.min(other.sees), shows: self.shows.max(other.shows) }
+        Self {
+            snapshot_position: self.snapshot_position.min(other.snapshot_position),
+            write_position: self.write_position.max(other.write_position),
+        }
     }
 }
 
@@ -130,15 +133,15 @@ impl<R: for<'r> FromRow<'r, PgRow>> SnapshotResult<Vec<R>> {
     /// Returns an error if a row can't be decoded.
     pub fn from_rows(rows: &[PgRow]) -> Result<Self, sqlx::Error> {
         let first = rows.first().ok_or(sqlx::Error::RowNotFound)?;
-        let (sees, snapshot_xmax) = parse_snapshot(first.try_get("snapshot")?)?;
-        let (mut value, mut shows) = (Vec::with_capacity(rows.len()), 0);
+        let (snapshot_position, snapshot_xmax) = parse_snapshot(first.try_get("snapshot")?)?;
+        let (mut value, mut write_position) = (Vec::with_capacity(rows.len()), 0);
         for row in rows {
             if let Some(xmin) = row_xmin(row)? {
                 value.push(R::from_row(row)?);
-                shows = shows.max(full_transaction_id(xmin, snapshot_xmax) + 1);
+                write_position = write_position.max(full_transaction_id(xmin, snapshot_xmax) + 1);
             }
         }
-        Ok(Self { value, sight: ReadSnapshot { sees, shows } })
+        Ok(Self { value, snapshot: ReadSnapshot { snapshot_position, write_position } })
     }
 }
 
@@ -148,15 +151,15 @@ impl<R: for<'r> FromRow<'r, PgRow>> SnapshotResult<Option<R>> {
     /// # Errors
     /// Returns an error if the row can't be decoded.
     pub fn from_row(row: &PgRow) -> Result<Self, sqlx::Error> {
-        let SnapshotResult { mut value, sight } = SnapshotResult::from_rows(std::slice::from_ref(row))?;
-        Ok(Self { value: value.pop(), sight })
+        let SnapshotResult { mut value, snapshot } = SnapshotResult::from_rows(std::slice::from_ref(row))?;
+        Ok(Self { value: value.pop(), snapshot })
     }
 }
 
 impl<T> SnapshotResult<T> {
     /// Converts the result and keeps its snapshot.
     pub fn map<U>(self, make: impl FnOnce(T) -> U) -> SnapshotResult<U> {
-        SnapshotResult { value: make(self.value), sight: self.sight }
+        SnapshotResult { value: make(self.value), snapshot: self.snapshot }
     }
 }
 
@@ -210,7 +213,10 @@ mod tests {
 
     #[test]
     fn a_combined_snapshot_has_the_lower_position_and_the_newest_write() {
-        let (a, b) = (ReadSnapshot { sees: 5, shows: 3 }, ReadSnapshot { sees: 4, shows: 9 });
-        assert_eq!(a.combine(b), ReadSnapshot { sees: 4, shows: 9 });
+        let (a, b) = (
+            ReadSnapshot { snapshot_position: 5, write_position: 3 },
+            ReadSnapshot { snapshot_position: 4, write_position: 9 },
+        );
+        assert_eq!(a.combine(b), ReadSnapshot { snapshot_position: 4, write_position: 9 });
     }
 }

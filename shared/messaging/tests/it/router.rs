@@ -60,8 +60,8 @@ async fn write(primary: PgPool, transactions: u32) {
 async fn observe(server: &PgPool, done: &AtomicBool) -> Vec<Observation> {
     let mut observations = Vec::new();
     while !done.load(Ordering::Relaxed) {
-        let SnapshotResult { value, sight } = read_rows(server).await.unwrap();
-        observations.push((value, sight));
+        let SnapshotResult { value, snapshot } = read_rows(server).await.unwrap();
+        observations.push((value, snapshot));
     }
     observations
 }
@@ -86,11 +86,12 @@ async fn a_result_includes_every_write_up_to_its_snapshot_position() {
     assert!(all.len() > 200 && from_primary.len() > 10 && from_replica.len() > 10, "{}", all.len());
     for (server, observations) in [("primary", from_primary), ("replica", from_replica)] {
         let mut lag = 0;
-        for (rows, ReadSnapshot { sees, shows }) in observations {
-            let missed = all.iter().find(|position| position.cast_unsigned() <= sees && !rows.contains(position));
-            assert_eq!(missed, None, "missing at the {server}, whose snapshot position is {sees}");
-            assert_eq!(rows.last().map_or(0, |newest| newest.cast_unsigned()), shows, "{server}");
-            lag += usize::from(shows > sees);
+        for (rows, ReadSnapshot { snapshot_position, write_position }) in observations {
+            let missed =
+                all.iter().find(|position| position.cast_unsigned() <= snapshot_position && !rows.contains(position));
+            assert_eq!(missed, None, "missing at the {server}, whose snapshot position is {snapshot_position}");
+            assert_eq!(rows.last().map_or(0, |newest| newest.cast_unsigned()), write_position, "{server}");
+            lag += usize::from(write_position > snapshot_position);
         }
         // Because writes overlap, results include writes past the snapshot position.
         assert!(lag > 0, "{server}");
@@ -113,11 +114,14 @@ async fn snapshot_positions_exclude_ids_that_could_be_reused_after_a_crash() {
     }
     let (router, strong) = (ReplicaRouter::new(&primary, None), ReadConsistency::new(Level::Strong, None));
     let query = |server: PgPool| async move { read_rows(&server).await };
-    let sight = read_rows(&primary).await.unwrap().sight;
+    let snapshot = read_rows(&primary).await.unwrap().snapshot;
     let freshness = router.read(&strong, query).await.unwrap().freshness;
-    assert_eq!((freshness.snapshot_position, freshness.write_position), (sight.shows, sight.shows));
-    assert!(freshness.snapshot_position < sight.sees, "{sight:?}");
-    router.record_write(sight.shows + 3);
-    assert_eq!(router.read(&strong, query).await.unwrap().freshness.snapshot_position, sight.shows + 3);
+    assert_eq!(
+        (freshness.snapshot_position, freshness.write_position),
+        (snapshot.write_position, snapshot.write_position)
+    );
+    assert!(freshness.snapshot_position < snapshot.snapshot_position, "{snapshot:?}");
+    router.record_write(snapshot.write_position + 3);
+    assert_eq!(router.read(&strong, query).await.unwrap().freshness.snapshot_position, snapshot.write_position + 3);
     servers.stop().await;
 }
