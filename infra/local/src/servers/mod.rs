@@ -11,6 +11,7 @@ mod replication;
 
 use std::{
     collections::BTreeMap,
+    net::SocketAddr,
     path::PathBuf,
     process::ExitStatus,
     sync::{Arc, Mutex},
@@ -36,7 +37,7 @@ use crate::{
 };
 
 /// After this time a server is killed. PostgreSQL and Kafka write their data to disk first.
-const STOP_TIMEOUT: Duration = Duration::from_secs(20);
+pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Running servers. Their processes end with it.
 ///
@@ -225,11 +226,21 @@ impl Servers {
         }
     }
 
+    pub(crate) fn address(&self, server: Server) -> SocketAddr {
+        match server {
+            Server::Postgres => self.postgres().address(),
+            Server::Replica => self.replica().address(),
+            Server::Redis => self.redis().address(),
+            Server::Memcached => self.memcached().address(),
+            Server::Kafka => self.kafka().address(),
+        }
+    }
+
     fn member(&self, server: Server) -> Result<&ServerProcess, ServerError> {
         self.members.get(&server).ok_or(ServerError::NotStarted(server))
     }
 
-    fn process(&self, server: Server) -> Result<Arc<Process>, ServerError> {
+    pub(crate) fn process(&self, server: Server) -> Result<Arc<Process>, ServerError> {
         self.member(server).map(ServerProcess::process)
     }
 }

@@ -13,14 +13,15 @@ use tokio::{
 };
 
 use super::{
-    error::NotReady,
+    error::{NotReady, PartError},
     part::{Part, PartState, PartStatus},
-    supervisor::{ProcessSupervisor, SupervisedState, SupervisorCommand},
+    supervisor::{Launch, ProcessSupervisor, SupervisedState, SupervisorCommand, launch_from_spec},
 };
 use crate::{
     ports::ReservedPort,
     process::{Process, ProcessSpec, Reaper, SpawnError, tail},
     readiness::{self, Readiness},
+    servers::{self, Server, ServerError, Servers},
 };
 
 const POLL_INTERVAL: Duration = Duration::from_millis(15);
@@ -31,14 +32,15 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(15);
 /// Number of log lines in an error.
 const LOG_LINES: usize = 8;
 
-/// A supervised process: a service instance, a coordinator or the trace store.
+/// A supervised process: a server, a service instance, a coordinator or the trace store.
 #[derive(Debug)]
 pub(super) struct Instance {
     /// Always a single instance.
     pub(super) part: Part,
     pub(super) address: SocketAddr,
-    /// The path that answers 200 if the instance is ready.
-    readiness_path: &'static str,
+    /// The path that answers 200 if the instance is ready. `None` for a server, whose start ends when it is ready.
+    readiness_path: Option<&'static str>,
+    stop_timeout: Duration,
     /// Reserves the ports while no process listens on them.
     _ports: Vec<ReservedPort>,
     log: PathBuf,
@@ -68,8 +70,49 @@ impl Instance {
         let InstanceConfig { part, address, readiness_path, ports } = config;
         let log = first_spec.log.clone();
         let process = Process::spawn(first_spec, reaper)?;
-        let (commands, state) = ProcessSupervisor::start(process, restart_spec, reaper);
-        Ok(Self { part, address, readiness_path, _ports: ports, log, commands, state })
+        let (commands, state) = ProcessSupervisor::start(Arc::new(process), launch_from_spec(restart_spec, reaper));
+        Ok(Self {
+            part,
+            address,
+            readiness_path: Some(readiness_path),
+            stop_timeout: DRAIN_TIMEOUT,
+            _ports: ports,
+            log,
+            commands,
+            state,
+        })
+    }
+
+    /// Starts to supervise a running server.
+    pub(super) fn of_server(servers: &Arc<Servers>, server: Server) -> Result<Self, ServerError> {
+        // Weak, so that the servers end as soon as the shop is dropped.
+        let weak = Arc::downgrade(servers);
+        let launch: Launch = Box::new(move || {
+            let servers = weak.upgrade();
+            Box::pin(async move {
+                let servers = servers.ok_or(ServerError::NotStarted(server))?;
+                servers.restart(server).await?;
+                Ok(servers.process(server)?)
+            })
+        });
+        let (commands, state) = ProcessSupervisor::start(servers.process(server)?, launch);
+        Ok(Self {
+            part: Part::Server(server),
+            address: servers.address(server),
+            readiness_path: None,
+            stop_timeout: servers::STOP_TIMEOUT,
+            _ports: Vec::new(),
+            log: servers.log(server),
+            commands,
+            state,
+        })
+    }
+
+    async fn check_readiness(&self) -> Readiness {
+        match self.readiness_path {
+            Some(path) => readiness::check(self.address, path).await,
+            None => Readiness::Ready,
+        }
     }
 
     /// Returns whether the instance has a process, running or paused.
@@ -81,7 +124,7 @@ impl Instance {
     pub(super) async fn ready(&self) -> Result<Duration, NotReady> {
         let (started_at, crashes) = (Instant::now(), self.state.borrow().crashes);
         loop {
-            let readiness = readiness::check(self.address, self.readiness_path).await;
+            let readiness = self.check_readiness().await;
             let supervised = self.state.borrow().clone();
             if supervised.crashes > crashes || supervised.pid.is_none() {
                 return Err(self.exited(&supervised));
@@ -111,7 +154,7 @@ impl Instance {
     pub(super) async fn status(&self) -> PartStatus {
         let supervised = self.state.borrow().clone();
         let (state, detail) = match supervised.state {
-            PartState::Running => match readiness::check(self.address, self.readiness_path).await {
+            PartState::Running => match self.check_readiness().await {
                 Readiness::Ready => (PartState::Ready, String::new()),
                 Readiness::NotReady(reason) | Readiness::Unreachable(reason) => (PartState::Running, reason),
             },
@@ -148,12 +191,12 @@ impl Instance {
     }
 
     pub(super) async fn stop(&self) {
-        self.execute(|done| SupervisorCommand::Stop(DRAIN_TIMEOUT, done)).await;
+        self.execute(|done| SupervisorCommand::Stop(self.stop_timeout, done)).await;
     }
 
-    /// Stops the process gracefully if it is running, and starts a new one without waiting until it is ready.
-    pub(super) async fn restart(&self) -> Result<(), NotReady> {
-        Ok(self.execute(|done| SupervisorCommand::Restart(DRAIN_TIMEOUT, done)).await?)
+    /// Stops the process gracefully if it is running, and starts a new one, which may not be ready yet.
+    pub(super) async fn restart(&self) -> Result<(), PartError> {
+        self.execute(|done| SupervisorCommand::Restart(self.stop_timeout, done)).await
     }
 
     async fn execute<T>(&self, command: impl FnOnce(oneshot::Sender<T>) -> SupervisorCommand) -> T {

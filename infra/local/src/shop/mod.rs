@@ -7,7 +7,7 @@ mod error;
 mod instance;
 mod launcher;
 mod part;
-mod supervised_servers;
+mod shop_servers;
 mod supervisor;
 
 use std::{
@@ -23,12 +23,12 @@ pub use self::{
     config::{Config, InstanceEnv},
     error::{NotReady, PartError, StartError},
     part::{MAX_INSTANCES, Observer, Part, PartAction, PartEvent, PartState, PartStatus, Service, UnknownPart},
-    supervised_servers::AuditSource,
+    shop_servers::AuditSource,
 };
 use self::{
     instance::{Instance, InstanceConfig},
     launcher::{InstanceLauncher, ServiceEnvironment, ServiceSecrets},
-    supervised_servers::SupervisedServers,
+    shop_servers::ShopServers,
 };
 pub use crate::secrets::SecretFileError;
 use crate::{
@@ -59,7 +59,7 @@ pub struct Shop {
     /// At most one.
     traces: Vec<Arc<Instance>>,
     redlock: Option<RedlockServers>,
-    servers: SupervisedServers,
+    servers: ShopServers,
     token_file: PathBuf,
 }
 
@@ -74,14 +74,14 @@ impl Shop {
         // Reserves all ports before any process is started.
         let ports = config.all_instances().map(|id| launcher::reserve_port(config.ports, id));
         let ports = ports.collect::<Result<Vec<_>, _>>()?;
-        let prerequisites = SupervisedServers::prerequisites(&config)?;
+        let prerequisites = ShopServers::prerequisites(&config)?;
         let programs = prerequisites.data_folder.link_programs()?;
         // Before the servers, which take longer: there is a leader by the time the services start.
         let coordinators = start_coordinators(&config, &programs, &prerequisites.data_folder)?;
         let (traces, spans) = start_traces(store, &config, &programs, &prerequisites.data_folder)?;
         let endpoints = coordinators.iter().map(|coordinator| format!("http://{}", coordinator.address)).collect();
         let rest = async {
-            let servers = SupervisedServers::start(prerequisites, &config, &observer).await?;
+            let servers = ShopServers::start(prerequisites, &config, &observer).await?;
             let token_file = servers.folder().join(TOKEN_FILE);
             let redlock = start_redlock(&config).await?;
             let session_key = secrets::read_or_create(&servers.folder().join(SESSION_KEY_FILE))?;
@@ -145,8 +145,7 @@ impl Shop {
     /// Returns the status of all parts: servers, coordinators, trace store and services.
     pub async fn status(&self) -> Vec<PartStatus> {
         let instances = self.instances();
-        let instances = future::join_all(instances.iter().map(|instance| instance.status())).await;
-        self.servers.status().into_iter().chain(instances).collect()
+        future::join_all(instances.iter().map(|instance| instance.status())).await
     }
 
     /// Kills a part and all its processes (SIGKILL). It stays down until [`Shop::restart`].
@@ -154,13 +153,8 @@ impl Shop {
     /// # Errors
     /// Returns an error if there is no such part.
     pub async fn kill(&self, part: Part) -> Result<(), PartError> {
-        match part {
-            Part::Server(server) => self.servers.kill(server).await,
-            Part::Coordinator(_) | Part::Traces | Part::Service(..) => {
-                future::join_all(self.matching_instances(part)?.iter().map(|instance| instance.kill())).await;
-                Ok(())
-            }
-        }
+        future::join_all(self.matching_instances(part)?.iter().map(|instance| instance.kill())).await;
+        Ok(())
     }
 
     /// Restarts a part and returns when it is ready.
@@ -171,24 +165,19 @@ impl Shop {
     /// # Errors
     /// Returns an error if there is no such part, or if it doesn't become ready.
     pub async fn restart(&self, part: Part) -> Result<(), PartError> {
-        match part {
-            Part::Server(server) => self.servers.restart(server).await,
-            Part::Coordinator(_) | Part::Traces | Part::Service(..) => {
-                let (up, down): (Vec<_>, Vec<_>) =
-                    self.matching_instances(part)?.into_iter().partition(|one| one.has_process());
-                for instance in &down {
-                    instance.restart().await?;
-                }
-                for instance in &down {
-                    self.ready(instance).await?;
-                }
-                for instance in up {
-                    instance.restart().await?;
-                    self.ready(&instance).await?;
-                }
-                Ok(())
-            }
+        let (up, down): (Vec<_>, Vec<_>) =
+            self.matching_instances(part)?.into_iter().partition(|one| one.has_process());
+        for instance in &down {
+            instance.restart().await?;
         }
+        for instance in &down {
+            self.ready(instance).await?;
+        }
+        for instance in up {
+            instance.restart().await?;
+            self.ready(&instance).await?;
+        }
+        Ok(())
     }
 
     /// Suspends all processes of a part (SIGSTOP). Connections stay open, but it doesn't respond.
@@ -196,13 +185,8 @@ impl Shop {
     /// # Errors
     /// Returns an error if there is no such part.
     pub async fn pause(&self, part: Part) -> Result<(), PartError> {
-        match part {
-            Part::Server(server) => self.servers.pause(server),
-            Part::Coordinator(_) | Part::Traces | Part::Service(..) => {
-                future::join_all(self.matching_instances(part)?.iter().map(|instance| instance.pause())).await;
-                Ok(())
-            }
-        }
+        future::join_all(self.matching_instances(part)?.iter().map(|instance| instance.pause())).await;
+        Ok(())
     }
 
     /// Resumes a paused part.
@@ -210,13 +194,8 @@ impl Shop {
     /// # Errors
     /// Returns an error if there is no such part.
     pub async fn resume(&self, part: Part) -> Result<(), PartError> {
-        match part {
-            Part::Server(server) => self.servers.resume(server),
-            Part::Coordinator(_) | Part::Traces | Part::Service(..) => {
-                future::join_all(self.matching_instances(part)?.iter().map(|instance| instance.resume())).await;
-                Ok(())
-            }
-        }
+        future::join_all(self.matching_instances(part)?.iter().map(|instance| instance.resume())).await;
+        Ok(())
     }
 
     /// Returns how often a part exited unexpectedly, summed over all its instances.
@@ -224,12 +203,7 @@ impl Shop {
     /// # Errors
     /// Returns an error if there is no such part.
     pub fn crashes(&self, part: Part) -> Result<u32, PartError> {
-        match part {
-            Part::Server(server) => Ok(self.servers.crashes(server)),
-            Part::Coordinator(_) | Part::Traces | Part::Service(..) => {
-                Ok(self.matching_instances(part)?.iter().map(|instance| instance.crashes()).sum())
-            }
-        }
+        Ok(self.matching_instances(part)?.iter().map(|instance| instance.crashes()).sum())
     }
 
     /// Stops all parts gracefully and reports each of them: first the services one after the other, then the
@@ -270,13 +244,16 @@ impl Shop {
 
     fn instances(&self) -> Vec<Arc<Instance>> {
         let services = self.services.read().expect("nothing panics while it holds the lock");
-        self.coordinators.iter().chain(&self.traces).chain(&*services).cloned().collect()
+        self.servers.instances.iter().chain(&self.coordinators).chain(&self.traces).chain(&*services).cloned().collect()
     }
 
     fn matching_instances(&self, part: Part) -> Result<Vec<Arc<Instance>>, PartError> {
         let all = self.instances();
         let matching: Vec<_> = all.iter().filter(|instance| part.includes(instance.part)).cloned().collect();
         if matching.is_empty() {
+            if let Part::Server(server) = part {
+                return Err(servers::ServerError::NotStarted(server).into());
+            }
             let count = all.iter().filter(|instance| instance.part.same_kind(part)).count();
             return Err(PartError::NoInstance { part, count });
         }

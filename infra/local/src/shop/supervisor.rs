@@ -3,16 +3,20 @@
 use std::{
     io,
     process::ExitStatus,
-    sync::{Arc, Weak},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
+use futures::future::{self, BoxFuture};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time,
 };
 
-use super::part::PartState;
+use super::{
+    error::{NotReady, PartError},
+    part::PartState,
+};
 use crate::process::{Process, ProcessSpec, Reaper, SpawnError};
 
 const MIN_DELAY: Duration = Duration::from_millis(200);
@@ -20,14 +24,28 @@ const MAX_DELAY: Duration = Duration::from_secs(10);
 /// A run of at least this length resets the delay.
 const MIN_HEALTHY_RUN: Duration = Duration::from_secs(30);
 
+/// A function that starts the next process of a part.
+pub(super) type Launch = Box<dyn Fn() -> BoxFuture<'static, Result<Arc<Process>, PartError>> + Send + Sync>;
+
+/// Returns a function that starts a process without waiting until it is ready.
+pub(super) fn launch_from_spec(spec: ProcessSpec, reaper: &Arc<Reaper>) -> Launch {
+    // Weak, so that dropping the reaper elsewhere kills the processes.
+    let reaper = Arc::downgrade(reaper);
+    Box::new(move || {
+        let exited = || SpawnError::Reaper { name: spec.name.clone(), source: io::ErrorKind::BrokenPipe.into() };
+        let process = reaper.upgrade().ok_or_else(exited).and_then(|reaper| Process::spawn(spec.clone(), &reaper));
+        Box::pin(future::ready(process.map(Arc::new).map_err(|error| NotReady::from(error).into())))
+    })
+}
+
 /// A command to the supervisor of a process. Each is answered when it is done.
 #[derive(Debug)]
 pub(super) enum SupervisorCommand {
     /// Kills the process (SIGKILL). It is not restarted automatically.
     Kill(oneshot::Sender<()>),
-    /// Stops the process (SIGTERM, with this timeout) if it is running, and starts a new one. Answered when the new
-    /// process has started, not when it is ready.
-    Restart(Duration, oneshot::Sender<Result<(), SpawnError>>),
+    /// Stops the process (SIGTERM, with this timeout) if it is running, and starts a new one. Answered when
+    /// [`Launch`] returns.
+    Restart(Duration, oneshot::Sender<Result<(), PartError>>),
     /// Suspends the process (SIGSTOP).
     Pause(oneshot::Sender<()>),
     /// Resumes the process (SIGCONT).
@@ -50,21 +68,18 @@ pub(super) struct SupervisedState {
 
 /// Restarts a process that exits unexpectedly, but not one that was killed by a command.
 pub(super) struct ProcessSupervisor {
-    spec: ProcessSpec,
-    /// Weak, so that dropping the reaper elsewhere kills the processes.
-    reaper: Weak<Reaper>,
-    process: Option<Process>,
+    launch: Launch,
+    process: Option<Arc<Process>>,
     state: watch::Sender<SupervisedState>,
     backoff: Backoff,
     restart_at: Option<time::Instant>,
 }
 
 impl ProcessSupervisor {
-    /// Starts to supervise a process. Restarts use `restart_spec`.
+    /// Starts to supervise a process. Restarts use `launch`.
     pub(super) fn start(
-        process: Process,
-        restart_spec: ProcessSpec,
-        reaper: &Arc<Reaper>,
+        process: Arc<Process>,
+        launch: Launch,
     ) -> (mpsc::Sender<SupervisorCommand>, watch::Receiver<SupervisedState>) {
         let first = SupervisedState {
             state: PartState::Running,
@@ -75,14 +90,7 @@ impl ProcessSupervisor {
         };
         let (state, watched) = watch::channel(first);
         let (sender, commands) = mpsc::channel(8);
-        let supervisor = Self {
-            spec: restart_spec,
-            reaper: Arc::downgrade(reaper),
-            process: Some(process),
-            state,
-            backoff: Backoff::default(),
-            restart_at: None,
-        };
+        let supervisor = Self { launch, process: Some(process), state, backoff: Backoff::default(), restart_at: None };
         tokio::spawn(supervisor.run(commands));
         (sender, watched)
     }
@@ -90,8 +98,8 @@ impl ProcessSupervisor {
     async fn run(mut self, mut commands: mpsc::Receiver<SupervisorCommand>) {
         loop {
             tokio::select! {
-                exit = wait_exit(self.process.as_ref()) => self.crashed(exit),
-                () = sleep_until(self.restart_at) => self.restart(),
+                exit = wait_exit(self.process.as_deref()) => self.crashed(exit),
+                () = sleep_until(self.restart_at) => drop(self.restart().await),
                 command = commands.recv() => match command {
                     Some(command) => self.execute(command).await,
                     None => return,
@@ -113,7 +121,7 @@ impl ProcessSupervisor {
             }
             SupervisorCommand::Restart(timeout, done) => {
                 self.end(timeout).await;
-                let _ = done.send(self.spawn());
+                let _ = done.send(self.restart().await);
             }
             SupervisorCommand::Pause(done) => {
                 if let Some(process) = &self.process {
@@ -150,11 +158,13 @@ impl ProcessSupervisor {
         });
     }
 
-    fn spawn(&mut self) -> Result<(), SpawnError> {
-        self.restart_at = None;
-        let exited = || SpawnError::Reaper { name: self.spec.name.clone(), source: io::ErrorKind::BrokenPipe.into() };
-        let reaper = self.reaper.upgrade().ok_or_else(exited)?;
-        let process = Process::spawn(self.spec.clone(), &reaper)?;
+    /// Starts the next process. If that fails, another attempt is scheduled.
+    async fn restart(&mut self) -> Result<(), PartError> {
+        self.set_stopped(PartState::RestartPending);
+        let process = (self.launch)().await.inspect_err(|error| {
+            tracing::warn!(%error, "restart failed");
+            self.schedule_restart(Duration::ZERO, error.to_string());
+        })?;
         let pid = Some(process.pid());
         self.state.send_modify(|supervised| {
             (supervised.state, supervised.pid, supervised.since) = (PartState::Running, pid, Instant::now())
@@ -163,15 +173,10 @@ impl ProcessSupervisor {
         Ok(())
     }
 
-    fn restart(&mut self) {
-        if let Err(error) = self.spawn() {
-            self.schedule_restart(Duration::ZERO, error.to_string());
-        }
-    }
-
     fn crashed(&mut self, exit: ExitStatus) {
-        let run_time = self.process.take().map(|process| process.age()).unwrap_or_default();
-        tracing::warn!(name = self.spec.name, %exit, ?run_time, "process exited unexpectedly, restarting");
+        let Some(process) = self.process.take() else { return };
+        let run_time = process.age();
+        tracing::warn!(name = process.name(), %exit, ?run_time, "process exited unexpectedly, restarting");
         self.schedule_restart(run_time, exit.to_string());
     }
 
@@ -202,13 +207,13 @@ async fn sleep_until(at: Option<time::Instant>) {
 
 /// Restart delays that double from 0.2 s to 10 s as long as the process exits early.
 #[derive(Debug, Default)]
-pub(super) struct Backoff {
+struct Backoff {
     short_runs: u32,
 }
 
 impl Backoff {
     /// Returns the restart delay after a run of this length.
-    pub(super) fn next_delay(&mut self, run: Duration) -> Duration {
+    fn next_delay(&mut self, run: Duration) -> Duration {
         if run >= MIN_HEALTHY_RUN {
             self.short_runs = 0;
         }
@@ -237,7 +242,7 @@ mod tests {
             let mut spec = ProcessSpec::new("test", "/bin/sh", folder.path().join("log"));
             spec.args = vec!["-c".to_owned(), script.to_owned()];
             let process = Process::spawn(spec.clone(), &reaper).unwrap();
-            let (commands, state) = ProcessSupervisor::start(process, spec, &reaper);
+            let (commands, state) = ProcessSupervisor::start(Arc::new(process), launch_from_spec(spec, &reaper));
             Self { commands, state, _reaper: reaper, _folder: folder }
         }
 
