@@ -52,7 +52,7 @@ pub(super) fn search(query: &QueryString) -> Result<Search, ApiError> {
 /// always sends `lookback`, and it may be a word there, which is ignored.
 fn time_range(query: &QueryString) -> Result<TimeRange, ApiError> {
     let end = time(query, "end", 1_000)?.unwrap_or_else(|| now() + nanoseconds(CLOCK_TOLERANCE));
-    let lookback = query.get("lookback").and_then(|text| parse_duration(text).ok());
+    let lookback = query.get("lookback").and_then(|text| duration::parse(text).ok()).map(nanoseconds);
     let start = time(query, "start", 1_000)?;
     let start = start.unwrap_or_else(|| end.saturating_sub(lookback.unwrap_or(nanoseconds(DEFAULT_LOOKBACK))));
     Ok(TimeRange { start, end })
@@ -75,7 +75,9 @@ fn time(query: &QueryString, name: &'static str, unit: u64) -> Result<Option<u64
 }
 
 fn duration(query: &QueryString, name: &'static str) -> Result<Option<u64>, ApiError> {
-    let parse = |text| parse_duration(text).map_err(|reason| ApiError::Parameter { name, reason });
+    let parse = |text| {
+        duration::parse(text).map(nanoseconds).map_err(|error| ApiError::Parameter { name, reason: error.to_string() })
+    };
     query.get(name).map(parse).transpose()
 }
 
@@ -109,59 +111,4 @@ fn now() -> u64 {
 
 fn nanoseconds(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
-}
-
-/// Parses a duration in Go's syntax (`1h30m`, `500ms`, `1.5s`) to nanoseconds.
-///
-/// # Errors
-/// Returns Go's error message if the text is invalid.
-fn parse_duration(text: &str) -> Result<u64, String> {
-    let invalid = || format!("time: invalid duration {text:?}");
-    let mut parts = Vec::new();
-    let mut rest = text;
-    while !rest.is_empty() {
-        let is_digit = |c: char| c.is_ascii_digit() || c == '.';
-        let (number, remaining) = rest.split_at(rest.find(|c| !is_digit(c)).unwrap_or(rest.len()));
-        let (unit, remaining) = remaining.split_at(remaining.find(is_digit).unwrap_or(remaining.len()));
-        if unit.is_empty() {
-            return Err(format!("time: missing unit in duration {text:?}"));
-        }
-        let factor = factor(unit).ok_or_else(|| format!("time: unknown unit {unit:?} in duration {text:?}"))?;
-        parts.push(number.parse::<f64>().map_err(|_| invalid())? * factor);
-        rest = remaining;
-    }
-    match parts.iter().sum::<f64>() {
-        sum if !parts.is_empty() && sum < i64::MAX as f64 => Ok(sum.round() as u64),
-        _ => Err(invalid()),
-    }
-}
-
-fn factor(unit: &str) -> Option<f64> {
-    Some(match unit {
-        "ns" => 1.0,
-        "us" | "µs" | "μs" => 1e3,
-        "ms" => 1e6,
-        "s" => 1e9,
-        "m" => 60e9,
-        "h" => 3_600e9,
-        _ => return None,
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn go_durations_are_parsed() {
-        for (text, nanoseconds) in
-            [("1h30m", 5_400_000_000_000), ("500ms", 500_000_000), ("1.5s", 1_500_000_000), ("3µs", 3_000), ("0s", 0)]
-        {
-            assert_eq!(parse_duration(text), Ok(nanoseconds), "{text}");
-        }
-        for wrong in ["", "5", "m", "1d", "1h-", "-1s", "1..5s", "9999999h9999999h9999999h"] {
-            assert!(parse_duration(wrong).is_err(), "{wrong}");
-        }
-        assert_eq!(parse_duration("5").unwrap_err(), "time: missing unit in duration \"5\"");
-    }
 }

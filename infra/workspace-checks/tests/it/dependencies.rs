@@ -25,12 +25,13 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     // Cache policy and ttl are live settings.
     ("cache", &["contracts", "telemetry", "coordination"]),
     ("consensus", &[]),
-    ("coordinator", &["consensus"]),
+    ("duration", &[]),
+    ("coordinator", &["consensus", "duration"]),
     ("order", SHARED),
     ("inventory", SHARED),
     ("recommendation", SHARED),
     ("local", &[]),
-    ("traces", &[]),
+    ("traces", &["duration"]),
     // The command manages members and settings of the cluster, whose protocol only `coordination` implements.
     // `simulate` runs the consensus library directly. `locks` inspects and benchmarks locks, for which there is no
     // service, and only that crate accesses Redis.
@@ -41,6 +42,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
             "contracts",
             "consensus",
             "coordination",
+            "duration",
             "locks",
             "local",
             "driver",
