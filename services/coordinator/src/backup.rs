@@ -195,7 +195,10 @@ fn open(path: &Path) -> Result<SnapshotChunks, BackupError> {
     let content = length - DIGEST_BYTES;
     let mut digest = Sha256::new();
     let mut stored = Vec::new();
-    io::copy(&mut file.by_ref().take(content), &mut digest).map_err(unreadable)?;
+    let (mut unread, mut buffer) = (file.by_ref().take(content), [0; 8 * 1024]);
+    while let length @ 1.. = unread.read(&mut buffer).map_err(unreadable)? {
+        digest.update(&buffer[..length]);
+    }
     file.read_to_end(&mut stored).map_err(unreadable)?;
     if digest.finalize()[..] != stored[..] {
         return Err(corrupt("SHA-256 mismatch"));

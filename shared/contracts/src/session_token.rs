@@ -4,7 +4,7 @@ use std::fmt;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use hmac::{Hmac, KeyInit as _, Mac as _};
-use sha2_hmac::Sha256;
+use sha2::Sha256;
 
 /// First byte of every token.
 const FORMAT_VERSION: u8 = 1;
