@@ -52,6 +52,7 @@ pub async fn adjust_stock(
     let claim = key.map(|key| IdempotencyClaim { key, fingerprint: request.fingerprint() });
     let guard = locks.lock([request.sku.as_str()], trace).await?;
     let outcome = store.adjust(&request, claim.as_ref(), &guard, trace).await;
+    guard.release().await;
     match locks.record_conflict(outcome)? {
         AdjustOutcome::Stored(adjustment) => {
             METRICS.adjustments.add(1, &[]);
@@ -208,7 +209,9 @@ pub async fn release_reservation(
     }
     let skus = existing.reservation.lines.iter().map(|line| line.sku.as_str());
     let guard = locks.lock(skus, trace).await?;
-    let outcome = locks.record_conflict(store.release_direct(existing.reservation, &guard, trace).await)?;
+    let outcome = store.release_direct(existing.reservation, &guard, trace).await;
+    guard.release().await;
+    let outcome = locks.record_conflict(outcome)?;
     METRICS.record_violations(outcome.violations);
     METRICS.record_released("returned", u64::from(outcome.released));
     outcome.reservation.ok_or(ReleaseReservationError::Unknown(id))

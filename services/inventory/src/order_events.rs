@@ -179,12 +179,14 @@ impl<'a, 'f> BatchProcessor<'a, 'f> {
     ) -> Result<(), HandleError> {
         let is_partial = matches!(part, BatchPart::Partial(_));
         if is_partial && part.batch().is_empty() {
+            guard.release().await;
             return Ok(());
         }
         let context =
             BatchContext { batches: self.pending.batches(), guard: &guard, waited: requested_at.elapsed(), trace };
-        let outcome = self.locks.record_conflict(self.store.apply_order_events(part, cancelled, context).await)?;
-        self.relay.wake();
+        let outcome = self.store.apply_order_events(part, cancelled, context).await.inspect(|_| self.relay.wake());
+        guard.release().await;
+        let outcome = self.locks.record_conflict(outcome)?;
         for received in &part.batch().events {
             if let OrderEvent::Confirmed(order) = received.event
                 && let Some(age) = order.age(Timestamp::now())

@@ -168,6 +168,7 @@ impl Worker {
         let traces =
             batch.iter().filter_map(|pending| Some((pending.request.order_id(), pending.trace_context()?))).collect();
         let outcomes = self.store.reserve(batch, &traces, &guard, span).await;
+        guard.release().await;
         let outcomes = self.locks.record_conflict(outcomes).map_err(|error| Error::Store(Arc::new(error)))?;
         METRICS.reserver.record_commit(batch.len(), started_at.elapsed(), trace);
         Ok(outcomes)

@@ -134,7 +134,9 @@ impl Sweeper {
             let count = expired.count();
             if count > 0 {
                 let guard = self.locks.lock(expired.skus(), None).await?;
-                match self.locks.record_conflict(self.store.expire(expired, &guard).await)? {
+                let outcome = self.store.expire(expired, &guard).await;
+                guard.release().await;
+                match self.locks.record_conflict(outcome)? {
                     SweepOutcome::LockedByOther => return Ok(()),
                     SweepOutcome::Released { released, violations } => self.record(released, violations),
                 }

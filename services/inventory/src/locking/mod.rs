@@ -20,7 +20,7 @@ use std::{
 use coordination::Cluster;
 use locks::{AttemptError, ConfigError, FencingToken, Guard, Keys, LockError, LockLost, Locks, Request, Strategy};
 use telemetry::context::TraceContext;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::{metric_definitions::METRICS, store::StockUpdateError};
 
@@ -33,6 +33,8 @@ const PROBE_INTERVAL: Duration = Duration::from_millis(200);
 /// timeout.
 const MIN_OUTAGE: Duration = Duration::from_secs(1);
 const MIN_FAILURES: u32 = 2;
+/// A release that takes longer continues in the background, so that an outage doesn't delay committed work.
+const MAX_RELEASE_WAIT: Duration = Duration::from_millis(50);
 
 /// Locks stock by SKU, with the strategy in force. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -124,7 +126,8 @@ impl StockLocks {
     }
 }
 
-/// Permission to change the stock of some SKUs; released on drop.
+/// Permission to change the stock of some SKUs, until [`release`](Self::release). If its task is cancelled, dropping
+/// the guard releases the lock in the background.
 #[derive(Debug)]
 pub struct StockLockGuard(GuardKind);
 
@@ -146,6 +149,14 @@ impl StockLockGuard {
         match &self.0 {
             GuardKind::Locked(guard) => guard.check(),
             GuardKind::RowLocks | GuardKind::Empty => Ok(()),
+        }
+    }
+
+    /// Releases the lock. Call it after the transaction, whether that was committed or not.
+    pub async fn release(self) {
+        if let GuardKind::Locked(guard) = self.0 {
+            // The guard records in its span if the lock was lost before.
+            let _ = timeout(MAX_RELEASE_WAIT, tokio::spawn(guard.release())).await;
         }
     }
 
