@@ -13,9 +13,9 @@ const COMMAND_VARIABLES: [&str; 8] = [
     "PLUMBLINE_HOME",
     "PLUMBLINE_DATA_DIR",
     local::coordinators::VARIABLE,
-    local::testing::SERVERS_VARIABLE,
-    local::testing::COORDINATORS_VARIABLE,
-    local::testing::TRACES_VARIABLE,
+    local::test_run::SERVERS_VARIABLE,
+    local::test_run::COORDINATORS_VARIABLE,
+    local::test_run::TRACES_VARIABLE,
     local::install::JAEGER_VARIABLE,
     local::install::NO_INSTALL_VARIABLE,
 ];

@@ -12,5 +12,5 @@ mod readiness;
 mod secrets;
 pub mod servers;
 pub mod shop;
-pub mod testing;
+pub mod test_run;
 pub mod trace_store;

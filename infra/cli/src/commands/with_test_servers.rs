@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use local::{
     coordinators::{self, CoordinatorCluster},
     servers::{Config, Servers},
-    testing,
+    test_run,
 };
 use tokio::process::Command;
 
@@ -40,8 +40,8 @@ impl WithTestServersCommand {
         let (program, arguments) = self.command.split_first().expect("clap requires the command");
         let mut command = Command::new(program);
         command
-            .env(testing::SERVERS_VARIABLE, endpoints)
-            .env(testing::COORDINATORS_VARIABLE, coordinators.endpoints().join(","));
+            .env(test_run::SERVERS_VARIABLE, endpoints)
+            .env(test_run::COORDINATORS_VARIABLE, coordinators.endpoints().join(","));
         let mut child = command.args(arguments).kill_on_drop(true).spawn()?;
         let status = tokio::select! {
             status = child.wait() => Some(status?),
@@ -66,7 +66,8 @@ async fn find_jaeger() -> Result<(), CommandError> {
 
 /// Starts the servers that all tests share. Tests that kill coordinators start their own cluster.
 async fn start() -> Result<(Servers, CoordinatorCluster), CommandError> {
-    let servers = async { Ok::<_, CommandError>(Servers::start(Config::test(testing::SHARED_SERVERS), |_| {}).await?) };
+    let servers =
+        async { Ok::<_, CommandError>(Servers::start(Config::test(test_run::SHARED_SERVERS), |_| {}).await?) };
     let coordinators = async { Ok(CoordinatorCluster::start(coordinators::Config::test(1)).await?) };
     tokio::try_join!(servers, coordinators)
 }

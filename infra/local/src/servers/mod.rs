@@ -6,6 +6,7 @@ mod error;
 pub(crate) mod kafka;
 mod launcher;
 mod postgres;
+mod private_redis;
 mod redis;
 mod replication;
 
@@ -26,6 +27,7 @@ pub use self::{
     config::{Config, DataLocation, Ports, Server, StartupEvent, StartupPhase},
     endpoints::{DatabaseError, Kafka, Memcached, Postgres, Redis, ServerEndpoints},
     error::{NotReady, ServerError, StartError},
+    private_redis::PrivateRedis,
     replication::{Replica, ReplicationStatus},
 };
 use crate::{

@@ -2,11 +2,9 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use local::{
-    servers::{Config, DataLocation, ProcessState, ReplicationStatus, Server, Servers, StartError},
-    testing::{self, wait_for},
-};
+use local::servers::{Config, DataLocation, ProcessState, ReplicationStatus, Server, Servers, StartError};
 use sqlx::{Connection, Executor, PgConnection, Row};
+use testkit::wait_for;
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::TcpStream,
@@ -132,7 +130,7 @@ async fn wait_for_status(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replica_replicates_and_is_read_only() {
-    let servers = testing::private_replicated_postgres().await;
+    let servers = testkit::private_replicated_postgres().await;
     let (primary, replica) = database(&servers).await;
     run(&primary, "INSERT INTO counted SELECT generate_series(1, 1000)").await;
     wait_for("all rows", async || read(&replica, COUNT).await.filter(|count| *count == 1000)).await;
@@ -150,7 +148,7 @@ async fn replica_replicates_and_is_read_only() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn paused_replica_returns_stale_data_until_resumed() {
-    let servers = testing::private_replicated_postgres().await;
+    let servers = testkit::private_replicated_postgres().await;
     let (primary, replica) = database(&servers).await;
     servers.replica().pause_replay().await.unwrap();
     run(&primary, "INSERT INTO counted VALUES (1)").await;
@@ -167,7 +165,7 @@ async fn paused_replica_returns_stale_data_until_resumed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn killed_replica_catches_up() {
-    let servers = testing::private_replicated_postgres().await;
+    let servers = testkit::private_replicated_postgres().await;
     let (primary, replica) = database(&servers).await;
     servers.kill(Server::Replica).await.unwrap();
     assert!(matches!(servers.state(Server::Replica), Some(ProcessState::Ended(_))));
@@ -180,7 +178,7 @@ async fn killed_replica_catches_up() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replica_works_without_its_primary_and_reconnects() {
-    let servers = testing::private_replicated_postgres().await;
+    let servers = testkit::private_replicated_postgres().await;
     let (primary, replica) = database(&servers).await;
     servers.kill(Server::Postgres).await.unwrap();
     assert_eq!((read(&primary, COUNT).await, read(&replica, COUNT).await), (None, Some(0)));

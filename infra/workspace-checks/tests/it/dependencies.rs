@@ -31,6 +31,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("inventory", SHARED),
     ("recommendation", SHARED),
     ("local", &[]),
+    ("testkit", &["contracts", "coordination", "local", "messaging", "service"]),
     ("traces", &["duration"]),
     // The command manages members and settings of the cluster, whose protocol only `coordination` implements.
     // `simulate` runs the consensus library directly. `locks` inspects and benchmarks locks, for which there is no
@@ -61,8 +62,8 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("audit", &["contracts", "messaging"]),
 ];
 
-/// Additional dev-dependencies that any crate may have: it starts real servers.
-const ALLOWED_DEV_DEPENDENCIES: &[&str] = &["local"];
+/// Additional dev-dependencies that any crate may have: they start real servers.
+const ALLOWED_DEV_DEPENDENCIES: &[&str] = &["local", "testkit"];
 
 #[test]
 fn crates_use_only_allowed_dependencies() {
@@ -121,7 +122,7 @@ const CLIENTS: &[ClientLibrary] = &[
     ClientLibrary {
         // Services access their own databases. The audit reads the databases independently of the services.
         service_paths: &["src/store.rs", "src/store/", "tests/"],
-        ..client("sqlx", "sqlx", &["messaging", "audit", "order", "inventory"])
+        ..client("sqlx", "sqlx", &["messaging", "audit", "order", "inventory", "testkit"])
     },
 ];
 

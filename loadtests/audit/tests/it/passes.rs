@@ -217,7 +217,7 @@ async fn an_unavailable_kafka_is_named() {
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_dead_letter_topics_are_an_error() {
     let mut world = World::new().await;
-    world.prefix = local::testing::unique_prefix();
+    world.prefix = testkit::unique_prefix();
     let error = world.audit(Duration::ZERO).await.unwrap_err();
     assert!(matches!(error, AuditError::Kafka { .. }), "{error}");
 }

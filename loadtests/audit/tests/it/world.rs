@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use audit::{AcknowledgedOrder, AuditError, AuditSource, Check, Report, Subject, Violation, audit_prefixed};
 use contracts::OrderId;
-pub(crate) use local::testing::wait_until;
 use messaging::{TopicNames, topics};
 use serde_json::{Value, json};
 use sqlx::{AssertSqlSafe, PgPool};
+pub(crate) use testkit::wait_until;
 use tokio::sync::OnceCell;
 
 const ORDER_TABLES: &str = include_str!("../../../../services/order/migrations/0001_orders.sql");
@@ -126,7 +126,7 @@ impl World {
 
 /// Creates two empty databases, and returns them with the prefix of empty topics.
 pub(crate) async fn empty_databases() -> (AuditSource, String) {
-    let servers = local::testing::servers().await;
+    let servers = testkit::servers().await;
     let kafka = servers.kafka_bootstrap().to_owned();
     let prefix = EMPTY_TOPICS.get_or_init(|| topics(&kafka)).await.clone();
     let order_database = servers.database("audit_order").await.url().to_owned();
@@ -136,7 +136,7 @@ pub(crate) async fn empty_databases() -> (AuditSource, String) {
 
 /// Creates topics and returns the prefix of their names.
 pub(crate) async fn topics(kafka: &str) -> String {
-    let prefix = local::testing::unique_prefix();
+    let prefix = testkit::unique_prefix();
     topics::create_topics(kafka, &TopicNames::with_prefix(&prefix)).await.unwrap();
     prefix
 }

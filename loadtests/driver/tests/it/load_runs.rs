@@ -11,7 +11,7 @@ use driver::{
     summary::{Mode, Summary},
     synthetic::{self, SyntheticLoad},
 };
-use local::testing::SchedulingDelay;
+use testkit::SchedulingDelay;
 
 use crate::server::{Handling, Server};
 

@@ -1,9 +1,6 @@
 //! An isolated environment for each test: a database, prefixed topics, and service instances on free ports.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Mutex},
-};
+use std::collections::HashMap;
 
 use contracts::{
     Currency, Money, OrderId, OrderLine, Sku, StockLine, Timestamp,
@@ -11,28 +8,22 @@ use contracts::{
     inventory::{Reservation, ReservationStatus, Stock},
 };
 use inventory::{app::App, config::Config};
-pub(crate) use local::testing::{TIMEOUT, wait_for};
-use messaging::{BUCKETS, Message, TopicNames, outbox, topic_reader, topics};
+use messaging::{BUCKETS, Message, outbox, topics};
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Serialize;
 use serde_json::{Value, json};
-use service::env::EnvReader;
 use sqlx::PgPool;
+use testkit::{ServiceVariables, TopicRecorder};
+pub(crate) use testkit::{TIMEOUT, wait_for};
 
 pub(crate) const TOKEN: &str = "the-operators-own";
 
 pub(crate) struct TestEnv {
     pub(crate) apps: Vec<App>,
     pub(crate) database: PgPool,
-    variables: HashMap<String, String>,
+    variables: ServiceVariables,
     http: reqwest::Client,
     stock: TopicRecorder,
-}
-
-/// The messages of a topic, recorded as they arrive.
-pub(crate) struct TopicRecorder {
-    messages: Arc<Mutex<Vec<Message>>>,
-    reader: topic_reader::Handle,
 }
 
 impl TestEnv {
@@ -42,26 +33,20 @@ impl TestEnv {
 
     /// Starts an instance with further variables.
     pub(crate) async fn start_with(variables: &[(&str, &str)]) -> Self {
-        let servers = local::testing::servers().await;
+        let servers = testkit::servers().await;
         Self::start_on(servers.database("inventory").await.url(), variables).await
     }
 
     /// Like [`Self::start_with`], on a given database.
     pub(crate) async fn start_on(database_url: &str, variables: &[(&str, &str)]) -> Self {
-        let servers = local::testing::servers().await;
         let defaults = [
-            ("PLUMBLINE_LISTEN", "127.0.0.1:0".to_owned()),
-            ("PLUMBLINE_DATABASE_URL", database_url.to_owned()),
-            ("PLUMBLINE_DATABASE_POOL", "6".to_owned()),
-            ("PLUMBLINE_KAFKA_BOOTSTRAP", servers.kafka_bootstrap().to_owned()),
-            ("PLUMBLINE_TOPIC_PREFIX", local::testing::unique_prefix()),
-            ("PLUMBLINE_OPERATOR_TOKEN", TOKEN.to_owned()),
+            ("PLUMBLINE_DATABASE_URL", database_url),
+            ("PLUMBLINE_DATABASE_POOL", "6"),
+            ("PLUMBLINE_OPERATOR_TOKEN", TOKEN),
         ];
-        let overrides = variables.iter().map(|(name, value)| (*name, (*value).to_owned()));
-        let variables: HashMap<String, String> =
-            defaults.into_iter().chain(overrides).map(|(name, value)| (name.to_owned(), value)).collect();
-        let app = App::build(config(&variables)).await.unwrap();
-        let stock = record_topic(&config(&variables), Topic::Stock);
+        let variables = ServiceVariables::isolated().await.with(&defaults).with(variables);
+        let app = App::build(variables.config(Config::read)).await.unwrap();
+        let stock = TopicRecorder::start(variables.kafka_bootstrap(), &variables.topics(), Topic::Stock);
         let database = PgPool::connect(database_url).await.unwrap();
         // Idle connections would delay the shutdown of the server, which checks for them only once a second.
         let http = reqwest::Client::builder().pool_max_idle_per_host(0).build().unwrap();
@@ -75,26 +60,29 @@ impl TestEnv {
 
     /// Like [`Self::start_another`], with further variables.
     pub(crate) async fn start_another_with(&mut self, overrides: &[(&str, &str)]) {
-        let mut variables = self.variables.clone();
-        variables.insert("PLUMBLINE_INSTANCE".to_owned(), format!("inventory-{}", self.apps.len() + 1));
-        variables.extend(overrides.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-        self.apps.push(App::build(config(&variables)).await.unwrap());
+        let name = format!("inventory-{}", self.apps.len() + 1);
+        let variables = self.variables.with(&[("PLUMBLINE_INSTANCE", &name)]).with(overrides);
+        self.apps.push(App::build(variables.config(Config::read)).await.unwrap());
     }
 
     pub(crate) async fn end(self) {
         for app in self.apps {
             app.stop().await;
         }
-        self.stock.reader.shutdown().await;
+        self.stock.finish().await;
     }
 
     /// Returns the variables of the first instance.
-    pub(crate) fn variables(&self) -> &HashMap<String, String> {
+    pub(crate) fn variables(&self) -> &ServiceVariables {
         &self.variables
     }
 
     pub(crate) fn config(&self) -> Config {
-        config(&self.variables)
+        self.variables.config(Config::read)
+    }
+
+    pub(crate) fn record_topic(&self, topic: Topic) -> TopicRecorder {
+        TopicRecorder::start(self.variables.kafka_bootstrap(), &self.variables.topics(), topic)
     }
 
     pub(crate) fn request(&self, method: Method, path: &str) -> RequestBuilder {
@@ -184,11 +172,10 @@ impl TestEnv {
     /// Returns the events published on `stock.v1` for an order, in order. Ignores duplicates, which relays may send
     /// when buckets change owners.
     pub(crate) fn events_of(&self, order: OrderId) -> Vec<Message> {
-        let (messages, key) = (self.stock.messages.lock().unwrap(), order.to_string());
         let mut events: Vec<Message> = Vec::new();
-        for message in messages.iter().filter(|message| message.key == key) {
+        for message in self.stock.with_key(order) {
             if events.iter().all(|earlier| earlier.payload != message.payload) {
-                events.push(message.clone());
+                events.push(message);
             }
         }
         events
@@ -207,16 +194,15 @@ impl TestEnv {
 
     /// Returns the number of dead letters of a topic.
     pub(crate) fn dead_letters(&self, topic: Topic) -> i64 {
-        let config = self.config();
-        let bootstrap = &config.common.kafka_bootstrap;
-        let counts = tokio::task::block_in_place(|| topics::dead_letter_counts(bootstrap, &topics(&config)).unwrap());
+        let (bootstrap, topics) = (self.variables.kafka_bootstrap(), self.variables.topics());
+        let counts = tokio::task::block_in_place(|| topics::dead_letter_counts(bootstrap, &topics).unwrap());
         counts.into_iter().find(|(counted, _)| *counted == topic).unwrap().1
     }
 
     /// Waits until all events published so far are processed, and all resulting events are recorded.
     pub(crate) async fn wait_until_idle(&self) {
         self.wait_until_outbox_is_empty().await;
-        let orders = read_all(&self.config(), Topic::Orders).await;
+        let orders = self.record_topic(Topic::Orders).finish().await;
         let ends = orders.iter().map(|message| (message.partition, message.offset + 1)).collect::<HashMap<_, _>>();
         wait_for("all order events to be processed", async || {
             let processed: Vec<(i32, i64)> =
@@ -229,7 +215,7 @@ impl TestEnv {
         })
         .await;
         self.wait_until_outbox_is_empty().await;
-        let events = read_all(&self.config(), Topic::Stock).await;
+        let events = self.record_topic(Topic::Stock).finish().await;
         wait_for("all events to be recorded", async || (self.stock.messages().len() >= events.len()).then_some(()))
             .await;
     }
@@ -241,44 +227,6 @@ impl TestEnv {
         })
         .await;
     }
-}
-
-/// Returns all messages of a topic, in order within each partition.
-async fn read_all(config: &Config, topic: Topic) -> Vec<Message> {
-    let recorder = record_topic(config, topic);
-    recorder.reader.caught_up().await;
-    recorder.reader.shutdown().await;
-    Arc::into_inner(recorder.messages).unwrap().into_inner().unwrap()
-}
-
-impl TopicRecorder {
-    pub(crate) fn messages(&self) -> Vec<Message> {
-        self.messages.lock().unwrap().clone()
-    }
-}
-
-/// Records a topic from its beginning.
-pub(crate) fn record_topic(config: &Config, topic: Topic) -> TopicRecorder {
-    let messages = Arc::new(Mutex::new(Vec::new()));
-    let recorded = messages.clone();
-    let config = topic_reader::Config {
-        bootstrap: config.common.kafka_bootstrap.clone(),
-        topics: topics(config),
-        topic,
-        start: topic_reader::StartOffset::Earliest,
-    };
-    let reader = topic_reader::start(config, move |message| recorded.lock().unwrap().push(message)).unwrap();
-    TopicRecorder { messages, reader }
-}
-
-pub(crate) fn topics(config: &Config) -> TopicNames {
-    TopicNames::with_prefix(config.common.topic_prefix.clone())
-}
-
-fn config(variables: &HashMap<String, String>) -> Config {
-    let mut env = EnvReader::from_map(variables.clone());
-    let config = Config::read(&mut env);
-    env.finish(config).unwrap()
 }
 
 pub(crate) async fn send(request: RequestBuilder) -> (StatusCode, Value) {

@@ -5,9 +5,8 @@ use contracts::{
     event::{ReleaseReason, StockReleased},
     inventory::ReservationStatus::{Confirmed, Held, Rejected, Released},
 };
-use coordination::{Cluster, Config, Name, election, settings::Control};
+use coordination::{Name, election, settings::Control};
 use inventory::{SERVICE, sweep};
-use local::testing;
 
 use crate::env::{TestEnv, confirmed, placed, push, wait_for};
 
@@ -75,8 +74,8 @@ async fn many_reservations_expire_in_batches_and_each_once_with_three_instances(
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_elected_instance_sweeps_with_live_settings_and_sweeping_survives_the_coordinators() {
-    let coordinators = testing::private_coordinators(1).await;
-    let cluster = Cluster::new(Config::new(coordinators.endpoints(), testing::unique_prefix())).unwrap();
+    let coordinators = testkit::private_coordinators(1).await;
+    let cluster = testkit::cluster_at(&coordinators.endpoints());
     let variables = [
         ("PLUMBLINE_COORDINATORS", &*cluster.config().endpoints.join(",")),
         ("PLUMBLINE_COORDINATION_PREFIX", &cluster.config().prefix),

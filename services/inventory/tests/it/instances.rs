@@ -113,8 +113,7 @@ async fn crash_at(point: &str) {
     })
     .await;
 
-    let mut process = Command::new(env!("CARGO_BIN_EXE_plumbline-inventory"))
-        .envs(env.variables())
+    let mut process = Command::from(env.variables().command(env!("CARGO_BIN_EXE_plumbline-inventory")))
         .env("PLUMBLINE_CRASH_AT", point)
         .stderr(Stdio::null())
         .kill_on_drop(true)

@@ -4,7 +4,7 @@ use contracts::event::{Event, ProductUpserted, Topic};
 use futures::future::join_all;
 use serde_json::json;
 
-use crate::env::{TestEnv, record_topic, wait_for};
+use crate::env::{TestEnv, wait_for};
 
 fn body(name: &str, minor: i64) -> serde_json::Value {
     json!({"name": name, "unit_price": {"minor": minor, "currency": "GBP"}})
@@ -13,7 +13,7 @@ fn body(name: &str, minor: i64) -> serde_json::Value {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_new_and_changed_products_are_published() {
     let env = TestEnv::start().await;
-    let catalogue = record_topic(&env.config(), Topic::Catalog);
+    let catalogue = env.record_topic(Topic::Catalog);
     let path = "/products/BANK%20CHARGES";
 
     let (status, created) = env.put(path, body("MUG", 255)).await;
@@ -77,7 +77,7 @@ async fn products_are_listed_in_pages_ordered_by_sku() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_requests_create_a_product_once() {
     let env = TestEnv::start().await;
-    let catalogue = record_topic(&env.config(), Topic::Catalog);
+    let catalogue = env.record_topic(Topic::Catalog);
     let puts = (0..20).map(|_| env.put("/products/A", body("MUG", 255)));
     let responses = futures::future::join_all(puts).await;
     assert_eq!(responses.iter().filter(|(status, _)| *status == 201).count(), 1);

@@ -7,12 +7,10 @@ use contracts::{
     rest::Page,
 };
 use coordination::{Cluster, Name, settings::Control};
-use local::{
-    servers::{self, Server, Servers},
-    testing::{self, ReplicatedPostgres},
-};
+use local::servers::{self, Server, Servers};
 use reqwest::Method;
 use serde_json::json;
+use testkit::ReplicatedPostgres;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -51,7 +49,7 @@ struct ReplicaFixture {
 impl ReplicaFixture {
     /// Starts an instance whose replica has one pending order.
     async fn start() -> (Self, Order) {
-        let servers = testing::replicated_postgres().await;
+        let servers = testkit::replicated_postgres().await;
         let (primary, replica) = servers.database("orders").await;
         let env = TestEnv::with_database(primary).await;
         let variables =
@@ -216,8 +214,8 @@ struct CacheFixture {
 impl CacheFixture {
     async fn start() -> Self {
         let memcached = Servers::start(servers::Config::test([Server::Memcached]), |_| {}).await.unwrap();
-        let coordinators = testing::coordinators().await.endpoints();
-        let cluster = Cluster::new(coordination::Config::new(coordinators, testing::unique_prefix())).unwrap();
+        let coordinators = testkit::coordinators().await.endpoints();
+        let cluster = testkit::cluster_at(coordinators);
         let (address, endpoints) = (memcached.memcached().address().to_string(), coordinators.join(","));
         let env = TestEnv::new().await;
         let start = async |name: &str| {

@@ -4,15 +4,15 @@ use std::{process::Command, time::Duration};
 
 use contracts::event::OrderPlaced;
 use coordination::{
-    Cluster, Config, Name,
+    Cluster, Name,
     discovery::{self, Instances},
     election,
     settings::{Control, SetError},
 };
 use futures::future::join_all;
-use local::testing;
 use order::SERVICE;
 use serde_json::Value;
+use testkit::sql::owned_buckets;
 
 use crate::env::{ServiceProcess, TestClient, TestEnv, wait_for};
 
@@ -21,25 +21,23 @@ const BATCH: Name = Name::literal("order.commit.batch_max");
 /// A connection to the coordinators and the key prefix of this test.
 struct CoordinatedFixture {
     cluster: Cluster,
-    prefix: String,
 }
 
 impl CoordinatedFixture {
     fn at(endpoints: &[String]) -> Self {
-        let prefix = testing::unique_prefix();
-        Self { cluster: Cluster::new(Config::new(endpoints, &*prefix)).unwrap(), prefix }
+        Self { cluster: testkit::cluster_at(endpoints) }
     }
 
     /// Uses coordinators that are shared with other tests.
     async fn shared() -> Self {
-        Self::at(testing::coordinators().await.endpoints())
+        Self::at(testkit::coordinators().await.endpoints())
     }
 
     async fn start(&self, env: &TestEnv, instance: &str) -> ServiceProcess {
         let coordinators = self.cluster.config().endpoints.join(",");
         let variables = [
             ("PLUMBLINE_COORDINATORS", &*coordinators),
-            ("PLUMBLINE_COORDINATION_PREFIX", &self.prefix),
+            ("PLUMBLINE_COORDINATION_PREFIX", &self.cluster.config().prefix),
             ("PLUMBLINE_INSTANCE", instance),
         ];
         ServiceProcess::start_with(env, &variables).await
@@ -71,7 +69,7 @@ async fn instances_share_the_buckets_and_take_over_those_of_a_killed_one() {
     wait_for("each instance to be elected for half of the buckets and to own them", || async {
         let owners = fixture.owners().await;
         let even = number(&owners, "order-1") == 4 && number(&owners, "order-2") == 4;
-        (even && env.owned_buckets().await == [4, 4]).then_some(())
+        (even && owned_buckets(&env.database).await == [4, 4]).then_some(())
     })
     .await;
 
@@ -81,7 +79,7 @@ async fn instances_share_the_buckets_and_take_over_those_of_a_killed_one() {
         events.wait_for_first::<OrderPlaced>(order.id).await;
     }
     assert_eq!(
-        env.owned_buckets().await,
+        owned_buckets(&env.database).await,
         [8],
         "the running instance relays all buckets before the dead one's lease expires"
     );
@@ -149,7 +147,7 @@ async fn an_instance_is_registered_until_its_shutdown() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn orders_are_accepted_without_one_coordinator_and_without_all() {
-    let (env, coordinators) = (TestEnv::new().await, testing::private_coordinators(3).await);
+    let (env, coordinators) = (TestEnv::new().await, testkit::private_coordinators(3).await);
     let (fixture, events) = (CoordinatedFixture::at(&coordinators.endpoints()), env.published_events());
     let process = fixture.start(&env, "order-1").await;
     wait_for("the instance to be elected for all buckets", || async {

@@ -117,7 +117,7 @@ async fn orders_are_stored_once_despite_repeatedly_lost_connections() {
         }
         placed
     });
-    let mut admin = PgConnection::connect(&env.variables()["PLUMBLINE_DATABASE_URL"]).await.unwrap();
+    let mut admin = PgConnection::connect(env.variables.get("PLUMBLINE_DATABASE_URL")).await.unwrap();
     // Some pauses leave enough time for a transaction on an overloaded machine, so that every order is stored in the
     // end.
     let mut pauses = [10, 30, 100, 500].into_iter().map(Duration::from_millis).cycle();

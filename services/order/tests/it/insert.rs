@@ -25,7 +25,7 @@ fn order(key: Option<&str>, quantity_ordered: i64) -> NewOrder {
 }
 
 async fn store(env: &TestEnv) -> Store {
-    let primary = env.variables()["PLUMBLINE_DATABASE_URL"].parse().unwrap();
+    let primary = env.variables.get("PLUMBLINE_DATABASE_URL").parse().unwrap();
     let store = Store::new(&DatabaseConfig { primary, replica: None }, 2, &Setting::fixed(Duration::ZERO));
     store.migrate().await.unwrap();
     store

@@ -1,8 +1,7 @@
 //! One instance builds the model and the others copy it.
 
 use contracts::OrderId;
-use coordination::{Cluster, Config, Name, settings::Control};
-use local::testing;
+use coordination::{Name, settings::Control};
 use recommendation::{SERVICE, app::App};
 use reqwest::StatusCode;
 
@@ -24,8 +23,8 @@ fn builder(one: App, other: App, building: &[bool]) -> (App, App) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_instance_builds_the_model_and_the_others_copy_it() {
     let env = TestEnv::open().await;
-    let coordinators = testing::private_coordinators(1).await;
-    let cluster = Cluster::new(Config::new(coordinators.endpoints(), testing::unique_prefix())).unwrap();
+    let coordinators = testkit::private_coordinators(1).await;
+    let cluster = testkit::cluster_at(&coordinators.endpoints());
     let start = async |instance: &str| {
         let variables = [
             ("PLUMBLINE_COORDINATORS", &*cluster.config().endpoints.join(",")),
@@ -79,7 +78,7 @@ async fn one_instance_builds_the_model_and_the_others_copy_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_follower_builds_its_own_model_without_builder_and_coordinators() {
     let env = TestEnv::open().await;
-    let coordinators = testing::private_coordinators(1).await;
+    let coordinators = testkit::private_coordinators(1).await;
     let start = async |instance: &str| {
         let endpoints = coordinators.endpoints().join(",");
         env.start(&[("PLUMBLINE_COORDINATORS", &endpoints), ("PLUMBLINE_INSTANCE", instance)]).await

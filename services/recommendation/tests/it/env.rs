@@ -1,61 +1,41 @@
 //! Topics with their own prefix for each test, instances of the service on free ports, and a producer.
 
-use std::{collections::HashMap, process::Stdio};
-
 use contracts::{
     OrderId, Timestamp,
     event::{Event, OrderConfirmed, Topic},
     rest::Recommendations,
 };
-pub(crate) use local::testing::wait_for;
-use messaging::{TopicNames, topics};
+use messaging::topics;
 use recommendation::app::{App, Config};
 use reqwest::StatusCode;
 use serde_json::{Value, json};
-use service::env::EnvReader;
-use tokio::{
-    io::AsyncWriteExt,
-    process::{Child, ChildStdin, Command},
-};
+pub(crate) use testkit::wait_for;
+use testkit::{ConsoleProducer, ServiceVariables};
 
 pub(crate) struct TestEnv {
-    bootstrap: String,
-    prefix: String,
+    variables: ServiceVariables,
     http: reqwest::Client,
 }
 
 impl TestEnv {
     pub(crate) async fn open() -> Self {
-        let servers = local::testing::servers().await;
         let env = Self {
-            bootstrap: servers.kafka_bootstrap().to_owned(),
-            prefix: local::testing::unique_prefix(),
+            variables: ServiceVariables::isolated().await,
             // No idle connections: a stopping server checks only once a second whether they are closed.
             http: reqwest::Client::builder().pool_max_idle_per_host(0).build().unwrap(),
         };
-        topics::create_topics(&env.bootstrap, &env.topics()).await.unwrap();
+        topics::create_topics(env.variables.kafka_bootstrap(), &env.variables.topics()).await.unwrap();
         env
     }
 
-    fn topics(&self) -> TopicNames {
-        TopicNames::with_prefix(&*self.prefix)
-    }
-
     pub(crate) async fn producer(&self) -> Producer {
-        Producer::start(&self.bootstrap, &self.topics()).await
+        let topic = self.variables.topics().name(Topic::Orders);
+        Producer(ConsoleProducer::start(self.variables.kafka_bootstrap(), &topic).await)
     }
 
     /// Starts an instance with additional environment variables.
     pub(crate) async fn start(&self, variables: &[(&str, &str)]) -> App {
-        let defaults = [
-            ("PLUMBLINE_LISTEN", "127.0.0.1:0"),
-            ("PLUMBLINE_KAFKA_BOOTSTRAP", &self.bootstrap),
-            ("PLUMBLINE_TOPIC_PREFIX", &self.prefix),
-        ];
-        let all = defaults.iter().chain(variables).map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
-        let mut reader = EnvReader::from_map(all.collect::<HashMap<_, _>>());
-        let config = Config::read(&mut reader);
-        App::build(reader.finish(config).unwrap()).await.unwrap()
+        App::build(self.variables.with(variables).config(Config::read)).await.unwrap()
     }
 
     pub(crate) async fn get(&self, app: &App, path: &str) -> (StatusCode, Value) {
@@ -90,38 +70,15 @@ impl TestEnv {
     }
 }
 
-/// A console producer that sends every line of its input.
-pub(crate) struct Producer {
-    lines: ChildStdin,
-    _process: Child,
-}
+/// A producer of order events.
+pub(crate) struct Producer(ConsoleProducer);
 
 impl Producer {
-    async fn start(bootstrap: &str, topics: &TopicNames) -> Self {
-        let kafka = local::install::install_kafka().await.unwrap();
-        let mut process = Command::new("java")
-            .args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx64m", "-cp"])
-            .arg(kafka.lib().join("*"))
-            .args(["org.apache.kafka.tools.ConsoleProducer", "--bootstrap-server", bootstrap])
-            .args(["--topic", &topics.name(Topic::Orders), "--command-property", "linger.ms=0"])
-            .args(["--reader-property", "parse.key=true", "--reader-property", "parse.headers=true"])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
-            .kill_on_drop(true)
-            .spawn()
-            .unwrap();
-        Self { lines: process.stdin.take().unwrap(), _process: process }
-    }
-
     /// Sends messages, each with a CloudEvents type, a key and a value.
     pub(crate) async fn send(&mut self, messages: &[(&str, String, String)]) {
-        let line = |(event_type, key, value): &(&str, String, String)| {
-            format!("ce_specversion:1.0,ce_type:{event_type}\t{key}\t{value}\n")
-        };
-        let lines: String = messages.iter().map(line).collect();
-        self.lines.write_all(lines.as_bytes()).await.unwrap();
-        self.lines.flush().await.unwrap();
+        for (event_type, key, value) in messages {
+            self.0.send(&[("ce_specversion", "1.0"), ("ce_type", event_type)], key, value).await;
+        }
     }
 
     /// Publishes the confirmation of an order with one piece of each product.

@@ -11,12 +11,9 @@ use std::{
 
 use cache::{Cache, Cached, Config, Key, Kind, LoadError, Loaded, Policy, ReadOptions, Stamp, unix_millis};
 use coordination::settings::Setting;
-pub(crate) use local::testing::wait_until;
-use local::{
-    servers::{self, Server, Servers},
-    testing,
-};
+use local::servers::{self, Server, Servers};
 use memcache::exp::AsyncMetaClient;
+pub(crate) use testkit::{cluster, wait_until};
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
@@ -206,10 +203,4 @@ pub(crate) fn text(cached: &Cached<String>) -> &str {
 /// Returns the cached value, if there is one.
 pub(crate) async fn cached(cache: &Cache, name: &str) -> Option<String> {
     cache.get(&key(name), &any()).await.map(|cached| text(&cached).to_owned())
-}
-
-/// Connects to the shared coordinators with a key prefix that no other test uses.
-pub(crate) async fn cluster() -> coordination::Cluster {
-    let config = coordination::Config::new(testing::coordinators().await.endpoints(), testing::unique_prefix());
-    coordination::Cluster::new(coordination::Config { patience: TIMEOUT, ..config }).unwrap()
 }

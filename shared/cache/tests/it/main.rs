@@ -15,7 +15,7 @@ mod stale_values;
 
 /// The roles of child processes, which run only this test.
 mod child {
-    use local::testing::child::role;
+    use testkit::child::role;
 
     use crate::{shared_loads, spans_and_metrics};
 

@@ -12,7 +12,7 @@ use std::{
 use cache::{
     Cache, Config, InProcessConfig, Key, Kind, LoadError, Loaded, Policy, ReadOptions, Source, Stamp, unix_millis,
 };
-use local::testing::SchedulingDelay;
+use testkit::SchedulingDelay;
 
 use crate::env::{
     LONG_TTL, Memcached, Row, Stock, any, at_version, cached, config, get, get_with, key, process, text, wait_until,

@@ -7,7 +7,7 @@ use std::{
 
 use cache::{Config, LoadError, Source};
 use futures::future::{join, join_all};
-use local::testing::{TestProcess, child::send};
+use testkit::{TestProcess, child::send};
 use tokio::{
     runtime::Runtime,
     time::{sleep, timeout},

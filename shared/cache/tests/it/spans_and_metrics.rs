@@ -3,12 +3,12 @@
 use std::{convert::Infallible, time::Duration};
 
 use cache::{Config, InProcessConfig, Loaded, ReadOptions};
-use local::testing::{SpanCollector, TestProcess, attribute, child::send};
 use telemetry::{
     TelemetryConfig,
     context::TraceContext,
     logs::{Filter, Format},
 };
+use testkit::{SpanCollector, TestProcess, attribute, child::send};
 use tokio::runtime::Runtime;
 
 use crate::env::{Memcached, Row, any, cached, config_at, get_with, key, process, wait_until};

@@ -6,7 +6,6 @@ use coordination::{
     Cluster, Config, Name,
     discovery::{self, Balancer, Instance, Instances, Registration},
 };
-use local::testing;
 
 use crate::env::{Proxy, TTL, client, cluster, kill_current_member, wait_until};
 
@@ -39,7 +38,7 @@ async fn registered_instances_are_listed_with_their_load() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn services_start_without_coordinators() {
-    let coordinators = testing::private_coordinators(1).await;
+    let coordinators = testkit::private_coordinators(1).await;
     let cluster = client(&coordinators);
     coordinators.kill(0).await;
     let registration = register(&cluster, "a", 0);
@@ -80,7 +79,7 @@ async fn least_loaded_registered_instance_is_selected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn registrations_and_watches_survive_their_members_death() {
-    let coordinators = testing::private_coordinators(3).await;
+    let coordinators = testkit::private_coordinators(3).await;
     let (here, there) = (client(&coordinators), client(&coordinators));
     let first = register(&here, "first", 0);
     let instances = discovery::watch(&there, &SERVICE);
@@ -103,7 +102,7 @@ async fn registrations_and_watches_survive_their_members_death() {
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_watches_end_with_the_same_list() {
     let direct = cluster().await;
-    let proxy = Arc::new(Proxy::start(&testing::coordinators().await.endpoints()[0]).await);
+    let proxy = Arc::new(Proxy::start(&testkit::coordinators().await.endpoints()[0]).await);
     let proxied = Cluster::new(Config::new([proxy.endpoint()], &direct.config().prefix)).unwrap();
     let (undisturbed, disturbed) = (discovery::watch(&direct, &SERVICE), discovery::watch(&proxied, &SERVICE));
     let mut registrations = Vec::new();

@@ -3,8 +3,8 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use coordination::{Cluster, Config};
-pub(crate) use local::testing::wait_until;
-use local::{coordinators::CoordinatorCluster, testing};
+use local::coordinators::CoordinatorCluster;
+pub(crate) use testkit::{cluster, wait_until};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},
     net::{
@@ -19,11 +19,6 @@ use tokio::{
 pub(crate) const TTL: Duration = Duration::from_secs(2);
 /// Time limit for everything that does not wait for a lease.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Returns a client for the shared coordinators, with a key prefix of its own.
-pub(crate) async fn cluster() -> Cluster {
-    Cluster::new(Config::new(testing::coordinators().await.endpoints(), testing::unique_prefix())).unwrap()
-}
 
 /// Returns a client for a test's own coordinators, with a timeout that is longer than an election.
 pub(crate) fn client(coordinators: &CoordinatorCluster) -> Cluster {

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 
 use coordination::{Cluster, Name, counter, epoch};
-use local::testing;
 use tokio::task::JoinSet;
 
 use crate::env::{Proxy, client, cluster, connect, kill_current_member};
@@ -43,7 +42,7 @@ async fn epochs_are_unique_and_increasing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn epochs_are_unique_and_increasing_while_members_die() {
-    let coordinators = testing::private_coordinators(3).await;
+    let coordinators = testkit::private_coordinators(3).await;
     let cluster = client(&coordinators);
     let before = epoch::next(&cluster, &NAME).await.unwrap();
     let tasks = many(32, 30, || client(&coordinators)).await;
@@ -79,7 +78,7 @@ async fn every_addition_is_applied_once() {
 /// Cuts connections before responses arrive, so many additions are applied without a response and retried.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_addition_is_applied_once_despite_lost_responses() {
-    let coordinators = testing::private_coordinators(1).await;
+    let coordinators = testkit::private_coordinators(1).await;
     let proxy = Proxy::start(&coordinators.endpoints()[0]).await;
     let mut tasks = JoinSet::new();
     for _ in 0..8 {

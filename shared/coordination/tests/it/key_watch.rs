@@ -5,7 +5,6 @@ use coordination::{
     key_watch::{KeyChange, KeyWatch, WatchUpdate},
 };
 use etcd_client::Client;
-use local::testing;
 
 use crate::env::{Proxy, client, cluster, kill_current_member, with_timeout};
 
@@ -70,7 +69,7 @@ async fn yields_all_keys_and_then_their_changes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_change_is_yielded_once_despite_lost_connections() {
     let cluster = cluster().await;
-    let proxy = Proxy::start(&testing::coordinators().await.endpoints()[0]).await;
+    let proxy = Proxy::start(&testkit::coordinators().await.endpoints()[0]).await;
     let (_proxied, mut watch) = watch_through(&proxy, &cluster).await;
     assert_eq!(watch.next().await, WatchUpdate::List(Vec::new()));
     let mut writer = writer(&cluster).await;
@@ -88,7 +87,7 @@ async fn every_change_is_yielded_once_despite_lost_connections() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_change_is_yielded_once_while_members_die() {
-    let coordinators = testing::private_coordinators(3).await;
+    let coordinators = testkit::private_coordinators(3).await;
     let watching = client(&coordinators);
     let mut watch = KeyWatch::new(&watching, "keys/");
     assert_eq!(watch.next().await, WatchUpdate::List(Vec::new()));
@@ -114,7 +113,7 @@ async fn every_change_is_yielded_once_while_members_die() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_keys_are_listed_again_after_compaction() {
-    let coordinators = testing::private_coordinators(1).await;
+    let coordinators = testkit::private_coordinators(1).await;
     let (direct, proxy) = (client(&coordinators), Proxy::start(&coordinators.endpoints()[0]).await);
     let (_proxied, mut watch) = watch_through(&proxy, &direct).await;
     assert_eq!(watch.next().await, WatchUpdate::List(Vec::new()));

@@ -6,14 +6,12 @@ use std::{
 };
 
 use coordination::Cluster;
-use local::{
-    process::Signal,
-    testing::{
-        self, SchedulingDelay, TestProcess,
-        child::{messages, role, send},
-    },
-};
+use local::process::Signal;
 use locks::{FencingToken, Guard, Keys, LockError, Locks, Request, Strategy, inspect};
+use testkit::{
+    SchedulingDelay, TestProcess,
+    child::{messages, role, send},
+};
 
 use crate::{
     env::{Resource, Superseded, TIMEOUT, TTL, cluster, config, config_at, lock, process, request, wait_until},
@@ -91,7 +89,7 @@ async fn acquire(child: &mut TestProcess) -> Option<FencingToken> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_holder_blocks_its_key_for_one_ttl() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let survivor = process(&redis, Strategy::RedisFenced, &cluster);
     let mut holder = start_holder(&redis.url(), Strategy::RedisFenced, &cluster);
     assert_eq!(holder.receive().await, "ready");
@@ -110,7 +108,7 @@ async fn a_killed_holder_blocks_its_key_for_one_ttl() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_of_a_holder_paused_beyond_its_ttl_are_rejected() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let other = process(&redis, Strategy::RedisFenced, &cluster);
     let resource = Resource::new(10);
     let mut holder = start_holder(&redis.url(), Strategy::RedisFenced, &cluster);
@@ -135,7 +133,7 @@ async fn writes_of_a_holder_paused_beyond_its_ttl_are_rejected() {
 /// The first waiter is killed or paused. Those behind it continue.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_or_paused_waiter_delays_others_briefly() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let config = config(&redis);
     let wait_for_waiters = async |count: usize| {
         wait_until("all processes wait", async || {

@@ -3,20 +3,14 @@
 use std::{sync::Mutex, time::Duration};
 
 use coordination::Cluster;
-pub(crate) use local::testing::wait_until;
-use local::testing::{self, PrivateRedis};
 use locks::{Config, FencingToken, Guard, Keys, Locks, Request, Strategy};
+use testkit::PrivateRedis;
+pub(crate) use testkit::{cluster, wait_until};
 
 /// Timeout for steps that should not have to wait.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(30);
 /// A ttl that a test can wait for.
 pub(crate) const TTL: Duration = Duration::from_millis(600);
-
-/// Connects to the shared coordinators with a key prefix that no other test uses.
-pub(crate) async fn cluster() -> Cluster {
-    let config = coordination::Config::new(testing::coordinators().await.endpoints(), testing::unique_prefix());
-    Cluster::new(coordination::Config { patience: TIMEOUT, ..config }).unwrap()
-}
 
 pub(crate) fn config(redis: &PrivateRedis) -> Config {
     config_at(&redis.url())

@@ -5,9 +5,9 @@ use std::sync::{
     atomic::{AtomicBool, Ordering},
 };
 
-use local::testing::{self, PrivateRedis};
 use locks::{FencingToken, Keys, Locks, Request, Strategy};
 use rand::{Rng, SeedableRng, rngs::StdRng};
+use testkit::PrivateRedis;
 use tokio::task::JoinSet;
 
 use crate::env::{Resource, Superseded, TIMEOUT, cluster, command, connection, lock, process, request, wait_until};
@@ -22,7 +22,7 @@ async fn token(locks: &Locks) -> FencingToken {
 
 /// Starts two processes that have already held locks, and returns the last token.
 async fn setup() -> (PrivateRedis, Locks, Locks, FencingToken) {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let [a, b] = [0, 1].map(|_| process(&redis, Strategy::RedisFenced, &cluster));
     let mut last = FencingToken::ZERO;
     for locks in [&a, &b, &a, &b] {
@@ -52,7 +52,7 @@ async fn one_server_process_has_one_epoch() {
 ///
 /// The paused holder has its own thread and runtime, so its renewal is paused as well.
 async fn write_after_expiry(strategy: Strategy) -> (Result<(), Superseded>, i64) {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let [a, b] = [0, 1].map(|_| process(&redis, strategy, &cluster));
     let resource = Arc::new(Resource::new(10));
     let (locked, has_locked) = tokio::sync::oneshot::channel();
@@ -153,8 +153,8 @@ async fn evicted() {
 /// DNS or a load balancer.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stale_replica_is_promoted() {
-    let (master, cluster) = (testing::private_redis().await, cluster().await);
-    let replica = testing::private_redis().await;
+    let (master, cluster) = (testkit::private_redis().await, cluster().await);
+    let replica = testkit::private_redis().await;
     let [a, b] = [0, 1].map(|_| process(&master, Strategy::RedisFenced, &cluster));
     let [c, d] = [0, 1].map(|_| process(&replica, Strategy::RedisFenced, &cluster));
     token(&a).await;
@@ -171,7 +171,7 @@ async fn a_stale_replica_is_promoted() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_master_takes_over_a_stale_replicas_data() {
     let (redis, a, b, _) = setup().await;
-    let stale = testing::private_redis().await;
+    let stale = testkit::private_redis().await;
     stale.replicate_from(&redis).await;
     stale.promote().await;
     token(&a).await;
@@ -184,8 +184,8 @@ async fn a_master_takes_over_a_stale_replicas_data() {
 /// A replica reconnects, continues by partial resynchronization, and is promoted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replica_is_promoted_after_a_partial_resynchronization() {
-    let (master, cluster) = (testing::private_redis().await, cluster().await);
-    let replica = testing::private_redis().await;
+    let (master, cluster) = (testkit::private_redis().await, cluster().await);
+    let replica = testkit::private_redis().await;
     let a = process(&master, Strategy::RedisFenced, &cluster);
     let [c, d] = [0, 1].map(|_| process(&replica, Strategy::RedisFenced, &cluster));
     replica.replicate_from(&master).await;
@@ -261,7 +261,7 @@ async fn inject_fault(redis: &PrivateRedis, choice: u32, saved: &mut Option<Vec<
 async fn tokens_grow_despite_faults() {
     let seed: u64 = std::env::var("LOCKS_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
     println!("LOCKS_SEED={seed}");
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let resource = Arc::new(Resource::new(0));
     // The highest token so far. Later requests must get a higher one.
     let highest = Arc::new(Mutex::new(FencingToken::ZERO));

@@ -2,11 +2,11 @@
 
 use std::time::{Duration, SystemTime};
 
-use local::testing::{self, PrivateRedis};
 use locks::{
     Config, Keys, Locks, Request, Strategy,
     inspect::{self, LockInfo},
 };
+use testkit::PrivateRedis;
 
 use crate::env::{TIMEOUT, TTL, cluster, config, request, wait_until};
 
@@ -29,8 +29,8 @@ fn assert_common_properties(held: &[LockInfo]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn held_locks_are_listed_for_each_server() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
-    let servers = [testing::private_redis().await, testing::private_redis().await, testing::private_redis().await];
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
+    let servers = [testkit::private_redis().await, testkit::private_redis().await, testkit::private_redis().await];
     let config = named("inventory-1", &redis, &servers);
     let acquire = async |strategy, keys: &[&str]| {
         let locks = Locks::with_strategy(config.clone(), strategy, Some(cluster.clone())).unwrap();
@@ -67,7 +67,7 @@ async fn held_locks_are_listed_for_each_server() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn waiting_processes_are_listed() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     for strategy in [Strategy::Redis, Strategy::RedisFenced, Strategy::Coordination] {
         let process = |holder| {
             let config = named(holder, &redis, &[]);

@@ -10,15 +10,15 @@ use std::{
 };
 
 use futures::FutureExt;
-use local::testing::{self, SchedulingDelay};
 use locks::{Keys, LockError, Locks, Request, Strategy};
+use testkit::SchedulingDelay;
 use tokio::task::JoinSet;
 
 use crate::env::{TTL, cluster, command, config, count_locked, lock, process, request, wait_until};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_keys_are_acquired_together_or_not_at_all() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let [a, b] = [0, 1].map(|_| process(&redis, Strategy::RedisFenced, &cluster));
     let many = Keys::new((0..1_000).map(|i| format!("sku {i}"))).unwrap();
     let one = lock(&a, "sku 700").await;
@@ -36,7 +36,7 @@ async fn many_keys_are_acquired_together_or_not_at_all() {
 /// Two processes with many tasks lock overlapping sets of keys. No key has two holders, and every task gets its turn.
 #[tokio::test(flavor = "multi_thread")]
 async fn holders_never_overlap() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let processes = [0, 1].map(|_| process(&redis, Strategy::RedisFenced, &cluster));
     let held: Arc<Mutex<BTreeSet<u32>>> = Arc::default();
     let mut tasks = JoinSet::new();
@@ -64,7 +64,7 @@ async fn holders_never_overlap() {
 async fn no_wake_up_is_lost() {
     const TASKS: u64 = 9;
     const TIMES: u64 = 20_000;
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let processes = [0, 1, 2].map(|_| {
         let config = locks::Config { ttl: Duration::from_secs(60), ..config(&redis) };
         Locks::with_strategy(config, Strategy::RedisFenced, Some(cluster.clone())).unwrap()
@@ -90,7 +90,7 @@ async fn no_wake_up_is_lost() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_holder_blocks_its_key_for_one_ttl() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let survivor = process(&redis, Strategy::RedisFenced, &cluster);
     // When the runtime ends, the renewal stops and nothing is released.
     let dead = process(&redis, Strategy::RedisFenced, &cluster);
@@ -109,7 +109,7 @@ async fn a_dead_holder_blocks_its_key_for_one_ttl() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_is_renewed_while_it_is_held() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let [a, b] = [0, 1].map(|_| process(&redis, Strategy::RedisFenced, &cluster));
     let guard = lock(&a, "a").await;
     let error = b.lock(&Keys::one("a"), Request::within(3 * TTL)).await.unwrap_err();
@@ -120,7 +120,7 @@ async fn a_lock_is_renewed_while_it_is_held() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_holder_notices_that_its_key_was_overwritten() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let locks = process(&redis, Strategy::Redis, &cluster);
     let guard = lock(&locks, "a").await;
     command(&redis, "SET plumbline:locks:key:a another").await;
@@ -134,7 +134,7 @@ async fn a_holder_notices_that_its_key_was_overwritten() {
 /// The holder counts the ttl from when it sent the command, so it needs no answer from the paused server.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_on_a_paused_server_is_lost_before_its_ttl_ends() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let locks = process(&redis, Strategy::RedisFenced, &cluster);
     let guard = lock(&locks, "a").await;
     redis.pause();
@@ -148,7 +148,7 @@ async fn a_lock_on_a_paused_server_is_lost_before_its_ttl_ends() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn cancelled_requests_leave_no_locks_behind() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let [a, b] = [0, 1].map(|_| process(&redis, Strategy::RedisFenced, &cluster));
     let cancelled = Arc::new(AtomicU32::new(0));
     let mut tasks = JoinSet::new();
@@ -176,7 +176,7 @@ async fn cancelled_requests_leave_no_locks_behind() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn strategies_without_a_lock_service_hold_nothing() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     for strategy in [Strategy::None, Strategy::Database] {
         let locks = process(&redis, strategy, &cluster);
         let [a, b] = [lock(&locks, "a").await, lock(&locks, "a").await];
@@ -188,7 +188,7 @@ async fn strategies_without_a_lock_service_hold_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_are_available_again_after_a_server_restart() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let locks = process(&redis, Strategy::Redis, &cluster);
     lock(&locks, "a").await.release().await;
     redis.kill().await;

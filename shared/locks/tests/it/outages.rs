@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use coordination::Cluster;
-use local::testing;
 use locks::{AttemptError, Config, Keys, LockError, Locks, Request, Strategy};
 
 use crate::{
@@ -24,7 +23,7 @@ fn last_error(error: &LockError) -> Option<&AttemptError> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_queue_is_not_an_outage() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     for strategy in [Strategy::Redis, Strategy::RedisFenced, Strategy::Coordination] {
         let [a, b] = [0, 1].map(|_| process(&redis, strategy, &cluster));
         let _held = lock(&a, "a").await;
@@ -40,7 +39,7 @@ async fn a_long_queue_is_not_an_outage() {
 /// Requests queued behind another in the same process report its error, but only while it lasts.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unavailable_server_is_an_outage_for_all_queued_requests() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let locks = process(&redis, Strategy::RedisFenced, &cluster);
     lock(&locks, "a").await.release().await;
     redis.kill().await;
@@ -62,7 +61,7 @@ async fn an_unavailable_server_is_an_outage_for_all_queued_requests() {
 /// A paused server still runs the commands it received, although their senders have given up or retried.
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_acquired_by_a_resumed_server_are_released() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     for strategy in [Strategy::Redis, Strategy::RedisFenced] {
         let config = Config { ttl: TIMEOUT * 10, ..config(&redis) };
         let [waiting, cancelled, next] =
@@ -84,7 +83,7 @@ async fn keys_acquired_by_a_resumed_server_are_released() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_missing_configuration_is_not_an_outage() {
-    let redis = testing::private_redis().await;
+    let redis = testkit::private_redis().await;
     let missing = Locks::with_strategy(config(&redis), Strategy::RedisFenced, None).unwrap();
     let error = missing.lock(&Keys::one("a"), request()).await.unwrap_err();
     assert!(matches!(error, LockError::Failed { .. }) && !error.is_outage(), "{error}");
@@ -93,11 +92,11 @@ async fn a_missing_configuration_is_not_an_outage() {
 /// Redis is empty and needs an epoch, or the coordinators hold the locks themselves.
 #[tokio::test(flavor = "multi_thread")]
 async fn unavailable_coordinators_are_an_outage() {
-    let coordinators = testing::private_coordinators(1).await;
+    let coordinators = testkit::private_coordinators(1).await;
     let settings = coordination::Config::new(coordinators.endpoints(), "test");
     let settings = coordination::Config { request_timeout: Duration::from_millis(200), patience: TIMEOUT, ..settings };
     let cluster = Cluster::new(settings).unwrap();
-    let redis = testing::private_redis().await;
+    let redis = testkit::private_redis().await;
     coordinators.pause(0);
     for strategy in [Strategy::RedisFenced, Strategy::Coordination] {
         let locks =
@@ -118,7 +117,7 @@ async fn unavailable_coordinators_are_an_outage() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_strategy_switch_is_an_outage() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let [(a, _sync), (b, _other_sync)] = [member(&redis, &cluster), member(&redis, &cluster)];
     let _held = lock(&a, "x").await;
     lock(&b, "y").await;

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use local::testing::{self, SpanCollector, TestProcess, attribute, child::send};
 use locks::{Config, Keys, Locks, Request, Strategy};
 use opentelemetry_proto::tonic::trace::v1::{Span, status::StatusCode};
 use telemetry::{
@@ -10,6 +9,7 @@ use telemetry::{
     context::TraceContext,
     logs::{Filter, Format},
 };
+use testkit::{SpanCollector, TestProcess, attribute, child::send};
 use tokio::runtime::Runtime;
 
 use crate::env::TIMEOUT;
@@ -53,7 +53,7 @@ fn value(metrics: &[String], series: &str) -> f64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn locks_are_recorded_as_spans_and_metrics() {
-    let redis = testing::private_redis().await;
+    let redis = testkit::private_redis().await;
     let mut collector = SpanCollector::start().await;
     // The child acquires and releases locks and returns its metrics.
     let mut child = TestProcess::start(&format!("telemetry {}", redis.url()), collector.variables());

@@ -3,11 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::FutureExt;
-use local::testing::{self, PrivateRedis};
 use locks::{
     Config, FencingToken, Keys, LockError, Locks, Request, Strategy,
     bench::{self, Contention, CriticalSection, OverlapDetector, WaitMode},
 };
+use testkit::PrivateRedis;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 
 use crate::env::{TIMEOUT, TTL, cluster, config, count_locked, lock, process, request, wait_until};
@@ -25,7 +25,7 @@ const CONTENTION: Contention = Contention {
 async fn redlock() -> (Vec<PrivateRedis>, [Locks; 2]) {
     let mut servers = Vec::new();
     for _ in 0..3 {
-        servers.push(testing::private_redis().await);
+        servers.push(testkit::private_redis().await);
     }
     let redlock: Vec<String> = servers.iter().map(PrivateRedis::url).collect();
     let config = Config { redlock, ..config(&servers[0]) };
@@ -89,7 +89,7 @@ async fn a_server_that_loses_its_data_allows_two_holders() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn holders_on_the_coordinators_take_turns_with_growing_tokens() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let [a, b] = [0, 1].map(|_| process(&redis, Strategy::Coordination, &cluster));
     let mut last = FencingToken::ZERO;
     for _ in 0..3 {
@@ -110,8 +110,8 @@ async fn holders_on_the_coordinators_take_turns_with_growing_tokens() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn holders_only_overlap_without_a_lock() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
-    let servers = [testing::private_redis().await, testing::private_redis().await, testing::private_redis().await];
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
+    let servers = [testkit::private_redis().await, testkit::private_redis().await, testkit::private_redis().await];
     let redlock: Vec<String> = servers.iter().map(PrivateRedis::url).collect();
     // Long timeouts, so that a busy machine causes no failures.
     let config = Config { ttl: TIMEOUT, patience: TIMEOUT, redlock_patience: TIMEOUT, redlock, ..config(&redis) };

@@ -15,11 +15,11 @@ use coordination::{
     Cluster, Name,
     settings::{self, Control, SettingsSync},
 };
-use local::testing::{
-    self, PrivateRedis,
+use locks::{Config, FencingToken, Guard, Keys, Locks, Strategy};
+use testkit::{
+    PrivateRedis,
     child::{messages, send},
 };
-use locks::{Config, FencingToken, Guard, Keys, Locks, Strategy};
 use tokio::task::JoinSet;
 
 use crate::{
@@ -71,7 +71,7 @@ impl Holders {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_strategies_never_lock_a_key_at_the_same_time() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let members = [member(&redis, &cluster), member(&redis, &cluster)];
     let (held, done) = (Arc::new(Holders::default()), Arc::new(AtomicBool::new(false)));
     let mut tasks = JoinSet::new();
@@ -110,7 +110,7 @@ async fn two_strategies_never_lock_a_key_at_the_same_time() {
 /// A switch waits for the locks of all processes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_held_lock_delays_the_switch() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let [(a, _sync), (b, _other_sync)] = [member(&redis, &cluster), member(&redis, &cluster)];
     let guard = lock(&a, "x").await;
     assert_eq!(guard.strategy(), Strategy::RedisFenced);
@@ -128,11 +128,11 @@ async fn a_held_lock_delays_the_switch() {
 /// A process that loses its connection to the coordinators treats its locks as lost before others continue without it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disconnected_process_loses_its_locks() {
-    let coordinators = testing::private_coordinators(1).await;
+    let coordinators = testkit::private_coordinators(1).await;
     let config =
         coordination::Config { patience: TIMEOUT, ..coordination::Config::new(coordinators.endpoints(), "test") };
     let cluster = Cluster::new(config).unwrap();
-    let redis = testing::private_redis().await;
+    let redis = testkit::private_redis().await;
     let (locks, _sync) = member(&redis, &cluster);
     let guard = lock(&locks, "x").await;
     coordinators.pause(0);
@@ -181,7 +181,7 @@ fn is_alone(directory: &Path, guard: &Guard) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn processes_switch_together() {
-    let (redis, cluster) = (testing::private_redis().await, cluster().await);
+    let (redis, cluster) = (testkit::private_redis().await, cluster().await);
     let directory = tempfile::tempdir().unwrap();
     let mut members = [0, 1, 2].map(|_| child::start_member(&redis.url(), &cluster, directory.path()));
     for member in &mut members {

@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::StreamExt;
-use local::testing::{self, PrivateRedis};
 use proptest::{prelude::*, test_runner::TestRunner};
 use redis::{Script, aio::MultiplexedConnection, aio::PubSub};
+use testkit::PrivateRedis;
 
 use crate::env::{TIMEOUT, connection};
 
@@ -355,7 +355,7 @@ async fn run(redis: &PrivateRedis, events: Vec<Event>) -> ModelResult {
 #[test]
 fn scripts_match_the_model() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let redis = runtime.block_on(testing::private_redis());
+    let redis = runtime.block_on(testkit::private_redis());
     let mut runner = TestRunner::new(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(300) });
     let ran = runner.run(&prop::collection::vec(event(), 1..60), |events| runtime.block_on(run(&redis, events)));
     ran.unwrap();
@@ -366,5 +366,5 @@ async fn a_waiter_that_lost_its_place_wakes_nobody_when_it_leaves() {
     let request = |client, keys: &[u8]| Event::Request(client, keys.iter().copied().collect());
     let lost = [request(0, &[2]), request(3, &[2]), Event::Flush];
     let left = [request(2, &[1]), request(1, &[1, 2]), Event::Subscribe(1, false), Event::Release(3), request(0, &[2])];
-    run(&testing::private_redis().await, lost.into_iter().chain(left).collect()).await.unwrap();
+    run(&testkit::private_redis().await, lost.into_iter().chain(left).collect()).await.unwrap();
 }

@@ -6,7 +6,6 @@ use contracts::{
     OrderId, StockLine, Timestamp,
     event::{OrderCancelled, OrderConfirmed, Topic},
 };
-pub(crate) use local::testing::wait_until;
 use messaging::{BUCKETS, TopicNames, outbox, relay, topics};
 use rdkafka::{
     ClientConfig, Message as _, TopicPartitionList,
@@ -14,6 +13,7 @@ use rdkafka::{
     message::{Headers, OwnedMessage},
 };
 use sqlx::{PgPool, postgres::PgConnectOptions};
+pub(crate) use testkit::wait_until;
 
 pub(crate) struct TestEnv {
     pub(crate) bootstrap: String,
@@ -24,12 +24,12 @@ pub(crate) struct TestEnv {
 
 impl TestEnv {
     pub(crate) async fn new() -> Self {
-        let servers = local::testing::servers().await;
+        let servers = testkit::servers().await;
         let database = servers.database("messaging").await;
         let database = PgConnectOptions::from_str(database.url()).unwrap();
         let pool = PgPool::connect_with(database.clone()).await.unwrap();
         sqlx::raw_sql(messaging::SCHEMA).execute(&pool).await.unwrap();
-        let topics = TopicNames::with_prefix(local::testing::unique_prefix());
+        let topics = TopicNames::with_prefix(testkit::unique_prefix());
         let bootstrap = servers.kafka_bootstrap().to_owned();
         topics::create_topics(&bootstrap, &topics).await.unwrap();
         Self { bootstrap, topics, database, pool }
@@ -41,22 +41,6 @@ impl TestEnv {
 
     pub(crate) fn relay_config(&self) -> relay::Config {
         relay::Config::new(&self.bootstrap, self.topics.clone(), self.database.clone())
-    }
-
-    /// Returns how many buckets each relay owns, in ascending order, without relays that own none.
-    pub(crate) async fn owned_buckets(&self) -> Vec<i64> {
-        let rows: Vec<(i32, i64)> = sqlx::query_as(
-            "SELECT pid, count(*) FROM pg_locks
-              WHERE locktype = 'advisory' AND granted AND classid::bigint = x'504c0001'::bigint
-                AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-              GROUP BY pid",
-        )
-        .fetch_all(&self.pool)
-        .await
-        .unwrap();
-        let mut counts: Vec<i64> = rows.into_iter().map(|(_, count)| count).collect();
-        counts.sort_unstable();
-        counts
     }
 
     /// Commits the `n`th event of each order.

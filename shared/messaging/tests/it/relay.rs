@@ -9,13 +9,13 @@ use coordination::{
     election::{self, Candidate},
 };
 use futures::future;
-use local::testing;
 use messaging::{BUCKETS, outbox, relay};
 use rdkafka::Message as _;
 use telemetry::{
     baggage::Baggage,
     context::{PropagatedContext, TraceContext},
 };
+use testkit::sql::owned_buckets;
 
 use crate::env::{TestEnv, confirmed, header, number, wait_until};
 
@@ -96,19 +96,19 @@ async fn the_order_within_a_key_survives_lost_connections_and_a_second_relay() {
 async fn running_relays_share_the_buckets_and_take_over_those_of_a_stopped_one() {
     let env = TestEnv::new().await;
     let first = env.relay();
-    wait_until("one relay to own all buckets", async || env.owned_buckets().await == [8]).await;
+    wait_until("one relay to own all buckets", async || owned_buckets(&env.pool).await == [8]).await;
     let second = env.relay();
-    wait_until("two relays to own four buckets each", async || env.owned_buckets().await == [4, 4]).await;
+    wait_until("two relays to own four buckets each", async || owned_buckets(&env.pool).await == [4, 4]).await;
     first.shutdown().await;
-    wait_until("the other relay to own all buckets", async || env.owned_buckets().await == [8]).await;
+    wait_until("the other relay to own all buckets", async || owned_buckets(&env.pool).await == [8]).await;
     second.shutdown().await;
-    wait_until("all buckets to be released", async || env.owned_buckets().await.is_empty()).await;
+    wait_until("all buckets to be released", async || owned_buckets(&env.pool).await.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn elected_owners_relay_and_relaying_continues_without_coordinators() {
     let env = TestEnv::new().await;
-    let coordinators = testing::private_coordinators(1).await;
+    let coordinators = testkit::private_coordinators(1).await;
     let cluster = Cluster::new(Config::new(coordinators.endpoints(), "test")).unwrap();
     let join = |name: &str| {
         let candidate = Candidate { cluster: cluster.clone(), service: SERVICE, instance: name.parse().unwrap() };
@@ -122,9 +122,9 @@ async fn elected_owners_relay_and_relaying_continues_without_coordinators() {
         election::leader(&cluster, &election).await.unwrap().map(|leader| leader.candidate)
     };
     let (first_registration, first) = join("first");
-    wait_until("one relay to own all buckets", async || env.owned_buckets().await == [8]).await;
+    wait_until("one relay to own all buckets", async || owned_buckets(&env.pool).await == [8]).await;
     let (_second_registration, second) = join("second");
-    wait_until("two relays to own four buckets each", async || env.owned_buckets().await == [4, 4]).await;
+    wait_until("two relays to own four buckets each", async || owned_buckets(&env.pool).await == [4, 4]).await;
     wait_until("each relay to be elected for four buckets", async || {
         let owners = future::join_all((0..BUCKETS).map(owner)).await;
         ["first", "second"].iter().all(|name| owners.iter().flatten().filter(|owner| owner == name).count() == 4)
@@ -137,12 +137,12 @@ async fn elected_owners_relay_and_relaying_continues_without_coordinators() {
     wait_until("all events to be sent without coordinators", async || env.outbox_depth().await == 0).await;
     drop(first_registration);
     first.shutdown().await;
-    wait_until("the other relay to own all buckets", async || env.owned_buckets().await == [8]).await;
+    wait_until("the other relay to own all buckets", async || owned_buckets(&env.pool).await == [8]).await;
     env.publish(&orders, 1).await;
     wait_until("all events to be sent by the other relay", async || env.outbox_depth().await == 0).await;
     coordinators.restart(0).await.unwrap();
     let (_third_registration, third) = join("third");
-    wait_until("buckets to be shared by election again", async || env.owned_buckets().await == [4, 4]).await;
+    wait_until("buckets to be shared by election again", async || owned_buckets(&env.pool).await == [4, 4]).await;
     second.shutdown().await;
     third.shutdown().await;
     coordinators.stop().await;

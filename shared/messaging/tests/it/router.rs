@@ -68,7 +68,7 @@ async fn observe(server: &PgPool, done: &AtomicBool) -> Vec<Observation> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_result_includes_every_write_up_to_its_snapshot_position() {
-    let servers = local::testing::private_replicated_postgres().await;
+    let servers = testkit::private_replicated_postgres().await;
     let primary = pool(&servers.postgres().create_database("copies", "copies").await.unwrap()).await;
     let replica = pool(&servers.replica().url("copies", "copies")).await;
     sqlx::raw_sql("CREATE TABLE written (position bigint NOT NULL)").execute(&primary).await.unwrap();

@@ -6,12 +6,10 @@ mod sessions;
 
 use contracts::consistency::{AGE_MS_HEADER, LEVEL_HEADER, SERVED_BY_HEADER, SESSION_HEADER, VERSION_HEADER};
 use coordination::{Cluster, Name, settings::Control};
-use local::{
-    servers::{Config, Server, Servers},
-    testing::{self, ReplicatedPostgres},
-};
+use local::servers::{Config, Server, Servers};
 use reqwest::{Method, RequestBuilder, Response, StatusCode};
 use serde_json::{Value, json};
+use testkit::ReplicatedPostgres;
 
 use crate::env::{TOKEN, TestEnv, wait_for};
 
@@ -61,7 +59,7 @@ impl ReadResponse {
 impl ReplicaFixture {
     /// Starts one instance and creates product A with a stock of 10, which the replica has received.
     async fn start(variables: &[(&str, &str)]) -> Self {
-        let servers = testing::replicated_postgres().await;
+        let servers = testkit::replicated_postgres().await;
         let (primary, replica) = servers.database("inventory").await;
         let defaults = [("PLUMBLINE_DATABASE_REPLICA_URL", &*replica), KEY];
         let variables: Vec<_> = defaults.into_iter().chain(variables.iter().copied()).collect();
@@ -75,13 +73,13 @@ impl ReplicaFixture {
     /// Starts instances with a memcached server of their own and a ttl of one hour, and creates product A with a stock
     /// of 10. There is no replica.
     async fn cached(instances: usize, variables: &[(&str, &str)]) -> Self {
-        let database = testing::servers().await.database("inventory").await;
+        let database = testkit::servers().await.database("inventory").await;
         Self::cached_on(database.url(), instances, variables).await
     }
 
     /// Like [`Self::cached`], with a replica whose replication can be paused.
     async fn cached_with_replica(instances: usize) -> Self {
-        let servers = testing::replicated_postgres().await;
+        let servers = testkit::replicated_postgres().await;
         let (primary, replica) = servers.database("inventory").await;
         let variables = [("PLUMBLINE_DATABASE_REPLICA_URL", &*replica)];
         Self { replicated: Some(servers), ..Self::cached_on(&primary, instances, &variables).await }
@@ -89,8 +87,8 @@ impl ReplicaFixture {
 
     async fn cached_on(primary: &str, instances: usize, variables: &[(&str, &str)]) -> Self {
         let memcached = Servers::start(Config::test([Server::Memcached]), |_| {}).await.unwrap();
-        let coordinators = testing::coordinators().await.endpoints();
-        let cluster = Cluster::new(coordination::Config::new(coordinators, testing::unique_prefix())).unwrap();
+        let coordinators = testkit::coordinators().await.endpoints();
+        let cluster = testkit::cluster_at(coordinators);
         let (address, endpoints) = (memcached.memcached().address().to_string(), coordinators.join(","));
         let defaults = [
             KEY,

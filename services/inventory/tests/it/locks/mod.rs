@@ -8,12 +8,11 @@ mod switching;
 
 use std::{
     fs,
-    process::{Command, ExitStatus, Stdio},
+    process::{ExitStatus, Stdio},
 };
 
 use contracts::OrderId;
 use coordination::Cluster;
-use local::testing::{self, PrivateRedis, ServiceProcess};
 use locks::FencingToken;
 use nix::{
     sys::signal::{Signal, kill},
@@ -21,6 +20,7 @@ use nix::{
 };
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde_json::Value;
+use testkit::{PrivateRedis, ServiceProcess};
 use tokio::time::timeout;
 
 use crate::env::{TIMEOUT, TOKEN, TestEnv, send, wait_for, with_reservation};
@@ -34,7 +34,7 @@ struct LockFixture {
 impl LockFixture {
     /// Starts one instance in this process, with a lock ttl in milliseconds.
     async fn start(strategy: &str, ttl: &str, variables: &[(&str, &str)]) -> Self {
-        Self::start_with_coordinators(testing::coordinators().await.endpoints(), strategy, ttl, variables).await
+        Self::start_with_coordinators(testkit::coordinators().await.endpoints(), strategy, ttl, variables).await
     }
 
     /// Like [`Self::start`], with these coordinators.
@@ -44,8 +44,8 @@ impl LockFixture {
         ttl: &str,
         variables: &[(&str, &str)],
     ) -> Self {
-        let redis = testing::private_redis().await;
-        let cluster = Cluster::new(coordination::Config::new(coordinators, testing::unique_prefix())).unwrap();
+        let redis = testkit::private_redis().await;
+        let cluster = testkit::cluster_at(coordinators);
         let (url, endpoints) = (redis.url(), coordinators.join(","));
         let defaults = [
             ("PLUMBLINE_COORDINATORS", &*endpoints),
@@ -69,8 +69,9 @@ impl LockFixture {
 
     /// Runs an instance as a process until it exits.
     async fn run_until_exit(&self, variables: &[(&str, &str)]) -> ExitStatus {
-        let mut command = tokio::process::Command::new(env!("CARGO_BIN_EXE_plumbline-inventory"));
-        command.envs(self.env.variables()).envs(variables.iter().copied()).stderr(Stdio::null()).kill_on_drop(true);
+        let command = self.env.variables().with(variables).command(env!("CARGO_BIN_EXE_plumbline-inventory"));
+        let mut command = tokio::process::Command::from(command);
+        command.stderr(Stdio::null()).kill_on_drop(true);
         timeout(TIMEOUT, command.spawn().unwrap().wait()).await.unwrap().unwrap()
     }
 
@@ -131,8 +132,8 @@ pub(crate) struct Instance {
 impl Instance {
     /// Starts an instance with a name and further variables, and waits until it serves requests.
     pub(crate) async fn start(env: &TestEnv, name: &str, variables: &[(&str, &str)]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_plumbline-inventory"));
-        command.envs(env.variables()).env("PLUMBLINE_INSTANCE", name).envs(variables.iter().copied());
+        let mut command = env.variables().command(env!("CARGO_BIN_EXE_plumbline-inventory"));
+        command.env("PLUMBLINE_INSTANCE", name).envs(variables.iter().copied());
         Self { process: ServiceProcess::start(command).await, http: reqwest::Client::new() }
     }
 

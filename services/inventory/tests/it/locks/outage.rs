@@ -1,7 +1,6 @@
 //! Outages of the lock service: Redis or the coordinators are unavailable.
 
 use contracts::{OrderId, inventory::ReservationStatus};
-use local::testing;
 use reqwest::StatusCode;
 use serde_json::Value;
 
@@ -103,7 +102,7 @@ async fn there_is_no_fallback_while_other_instances_may_write_without_checks() {
 /// Redis has lost the fencing epoch, and no coordinator is available to start a new one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn instances_fall_back_to_row_locks_if_no_epoch_can_be_started() {
-    let coordinators = testing::private_coordinators(1).await;
+    let coordinators = testkit::private_coordinators(1).await;
     // The fallback starts within this time.
     let timeout = [("PLUMBLINE_LOCK_PATIENCE_MILLIS", "10000")];
     let mut fixture =

@@ -2,7 +2,6 @@
 //! lock, then the first is resumed.
 
 use contracts::OrderId;
-use local::testing;
 use reqwest::StatusCode;
 
 use super::{Instance, LockFixture};
@@ -179,7 +178,7 @@ async fn redis_is_flushed() {
 /// The replica stopped replicating before the lock was acquired.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stale_replica_is_promoted() {
-    let replica = testing::private_redis().await;
+    let replica = testkit::private_redis().await;
     check_data_loss(
         async |fixture| {
             replica.replicate_from(&fixture.redis).await;

@@ -1,47 +1,31 @@
 //! Events published by the order service, and stock events published in place of the inventory service.
 
-use std::{
-    collections::HashSet,
-    sync::{Arc, Mutex},
-};
+use std::collections::HashSet;
 
 use contracts::{
     Currency, Money, OrderId, Quantity, Shortage, StockLine, Timestamp,
     event::{DecisionTimes, Event, ProductUpserted, ReleaseReason, StockRejected, StockReleased, StockReserved, Topic},
     order::Order,
 };
-use local::testing::TestServers;
-use messaging::{Message, TopicNames, outbox, relay, topic_reader};
+use messaging::{TopicNames, outbox, relay};
 use sqlx::PgPool;
+use testkit::{TestServers, TopicRecorder};
 
 use super::wait_for;
 
-pub(crate) struct PublishedEvents {
-    messages: Arc<Mutex<Vec<Message>>>,
-    _reader: topic_reader::Handle,
-}
+pub(crate) struct PublishedEvents(TopicRecorder);
 
 impl PublishedEvents {
     pub(super) fn record(kafka: &str, topics: &TopicNames) -> Self {
-        let messages = Arc::new(Mutex::new(Vec::new()));
-        let received = messages.clone();
-        let config = topic_reader::Config {
-            bootstrap: kafka.to_owned(),
-            topics: topics.clone(),
-            topic: Topic::Orders,
-            start: topic_reader::StartOffset::Earliest,
-        };
-        let reader = topic_reader::start(config, move |message| received.lock().unwrap().push(message)).unwrap();
-        Self { messages, _reader: reader }
+        Self(TopicRecorder::start(kafka, topics, Topic::Orders))
     }
 
     /// Returns every event of this type for an order so far. An event that a relay sent twice, as after a crash, has
     /// the same id and counts once.
     pub(crate) fn of_order<E: Event>(&self, id: OrderId) -> Vec<E> {
-        let messages = self.messages.lock().unwrap();
         let mut event_ids = HashSet::new();
-        let events = messages.iter().filter(|message| message.is::<E>() && message.key == id.to_string());
-        let events = events.filter(|message| event_ids.insert(message.event_id().unwrap()));
+        let events = self.0.with_key(id).into_iter().filter(|message| message.is::<E>());
+        let events = events.filter(|message| event_ids.insert(message.event_id().unwrap().to_owned()));
         events.map(|message| message.decode().unwrap()).collect()
     }
 
@@ -52,9 +36,7 @@ impl PublishedEvents {
 
     /// Returns the types of all events for an order so far, in their order.
     pub(crate) fn types(&self, id: OrderId) -> Vec<String> {
-        let messages = self.messages.lock().unwrap();
-        let events = messages.iter().filter(|message| message.key == id.to_string());
-        events.filter_map(|message| message.event_type.clone()).collect()
+        self.0.with_key(id).into_iter().filter_map(|message| message.event_type).collect()
     }
 }
 

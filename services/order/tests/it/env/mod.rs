@@ -4,17 +4,14 @@
 mod client;
 mod events;
 
-use std::{
-    collections::HashMap,
-    process::{Command, ExitStatus},
-};
+use std::{collections::HashMap, process::ExitStatus};
 
-pub(crate) use local::testing::wait_for;
-use local::testing::{self, TestServers};
 use messaging::{TopicNames, topics};
 use order::{app::App, config::Config};
-use service::env::EnvReader;
 use sqlx::PgPool;
+use testkit::ServiceVariables;
+use testkit::TestServers;
+pub(crate) use testkit::wait_for;
 
 pub(crate) use self::{
     client::{Response, TestClient, order_request},
@@ -26,22 +23,22 @@ pub(crate) struct TestEnv {
     topics: TopicNames,
     /// The database of the order service.
     pub(crate) database: PgPool,
-    database_url: String,
+    pub(crate) variables: ServiceVariables,
     pub(crate) inventory: InventoryStub,
 }
 
 impl TestEnv {
     /// Creates an environment with the products A at 2.55, B at 1.00 and C at 0.10 pounds.
     pub(crate) async fn new() -> Self {
-        let database = testing::servers().await.database("order").await;
+        let database = testkit::servers().await.database("order").await;
         Self::with_database(database.url().to_owned()).await
     }
 
     /// Creates an environment that uses an existing database.
     pub(crate) async fn with_database(database_url: String) -> Self {
-        let servers = testing::servers().await;
-        let prefix = testing::unique_prefix();
-        let topics = TopicNames::with_prefix(&prefix);
+        let servers = testkit::servers().await;
+        let variables = ServiceVariables::isolated().await.with(&[("PLUMBLINE_DATABASE_URL", &database_url)]);
+        let topics = variables.topics();
         topics::create_topics(servers.kafka_bootstrap(), &topics).await.unwrap();
         let database = PgPool::connect(&database_url).await.unwrap();
         let inventory = InventoryStub::start(servers, &topics).await;
@@ -49,20 +46,7 @@ impl TestEnv {
             inventory.sells(sku, minor).await;
         }
         inventory.wait_until_published().await;
-        Self { servers, topics, database, database_url, inventory }
-    }
-
-    /// Returns the environment variables of an instance.
-    pub(crate) fn variables(&self) -> HashMap<String, String> {
-        let prefix = self.topics.group("");
-        [
-            ("PLUMBLINE_LISTEN", "127.0.0.1:0"),
-            ("PLUMBLINE_KAFKA_BOOTSTRAP", self.servers.kafka_bootstrap()),
-            ("PLUMBLINE_TOPIC_PREFIX", &prefix),
-            ("PLUMBLINE_DATABASE_URL", &self.database_url),
-        ]
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .into()
+        Self { servers, topics, database, variables, inventory }
     }
 
     /// Starts an instance and waits until it accepts orders.
@@ -72,11 +56,7 @@ impl TestEnv {
 
     /// Starts an instance with additional variables and waits until it accepts orders.
     pub(crate) async fn instance_with(&self, variables: &[(&str, &str)]) -> TestInstance {
-        let mut all = self.variables();
-        all.extend(variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-        let mut env = EnvReader::from_map(all);
-        let config = Config::read(&mut env);
-        let app = App::build(env.finish(config).unwrap()).await.unwrap();
+        let app = App::build(self.variables.with(variables).config(Config::read)).await.unwrap();
         let client = TestClient::new(app.address());
         client.wait_until_ready().await;
         TestInstance { app, client }
@@ -98,15 +78,6 @@ impl TestEnv {
     /// Returns the number of stock events processed so far.
     pub(crate) async fn processed_messages(&self) -> i64 {
         self.number("SELECT coalesce(sum(next_offset), 0)::bigint FROM inbox_position").await
-    }
-
-    /// Returns how many buckets each relay owns, in ascending order, without relays that own none.
-    pub(crate) async fn owned_buckets(&self) -> Vec<i64> {
-        let counts = "SELECT count(*) FROM pg_locks
-              WHERE locktype = 'advisory' AND granted AND classid::bigint = x'504c0001'::bigint
-                AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
-              GROUP BY pid ORDER BY 1";
-        sqlx::query_scalar(counts).fetch_all(&self.database).await.unwrap()
     }
 
     /// Returns a number from the database.
@@ -131,7 +102,7 @@ impl std::ops::Deref for TestInstance {
 
 /// An instance that runs as a process of its own. Killed when dropped.
 pub(crate) struct ServiceProcess {
-    process: testing::ServiceProcess,
+    process: testkit::ServiceProcess,
     pub(crate) client: TestClient,
 }
 
@@ -144,9 +115,8 @@ impl ServiceProcess {
 
     /// Starts an instance with additional variables and waits until it accepts orders.
     pub(crate) async fn start_with(env: &TestEnv, variables: &[(&str, &str)]) -> Self {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_plumbline-order"));
-        command.envs(env.variables()).envs(variables.iter().copied());
-        let process = testing::ServiceProcess::start(command).await;
+        let command = env.variables.with(variables).command(env!("CARGO_BIN_EXE_plumbline-order"));
+        let process = testkit::ServiceProcess::start(command).await;
         let client = TestClient::new(process.address());
         client.wait_until_ready().await;
         Self { process, client }

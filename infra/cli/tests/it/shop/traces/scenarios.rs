@@ -5,10 +5,8 @@ use std::collections::BTreeSet;
 use audit::Check;
 use contracts::order::OrderStatus;
 use coordination::{Cluster, settings::Control};
-use local::{
-    shop::{Config, Part, Service, Shop},
-    testing::produce_with_console,
-};
+use local::shop::{Config, Part, Service, Shop};
+use testkit::ConsoleProducer;
 
 use super::{
     TIMEOUT, crashes,
@@ -230,7 +228,9 @@ async fn dead_letters(customer: &Customer<'_>, shop: &Shop) {
         let sent = trace.spans_of(sender, &format!("send {topic}"))[0];
         let traceparent = format!("00-{}-{}-01", trace.id, sent.id);
         let headers = [("ce_type", event), ("traceparent", &traceparent)];
-        produce_with_console(&kafka, topic, &headers, &order, "{\"order_id\": 7}").await;
+        let mut producer = ConsoleProducer::start(&kafka, topic).await;
+        producer.send(&headers, &order, "{\"order_id\": 7}").await;
+        producer.finish().await;
     }
 
     let trace = customer

@@ -1,41 +1,36 @@
-//! Servers, databases and unique names for tests.
-//!
-//! `./plumbline test` starts the servers once and passes their addresses to every test program in [`SERVERS_VARIABLE`].
-//! A test program that runs alone starts its own servers.
+#![doc = include_str!("../README.md")]
 
 pub mod child;
-mod console_producer;
+mod kafka;
 mod postgres;
-mod redis;
 mod span_collector;
+pub mod sql;
+mod variables;
 mod wait;
 
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::{
+    sync::atomic::{AtomicU32, Ordering},
+    time::Duration,
+};
 
+use coordination::Cluster;
+pub use local::servers::PrivateRedis;
+use local::{
+    coordinators::{self, CoordinatorCluster},
+    servers::{Config, ServerEndpoints, Servers},
+    test_run::{COORDINATORS_VARIABLE, SERVERS_VARIABLE, SHARED_SERVERS, TRACES_VARIABLE},
+    trace_store,
+};
 use tokio::sync::OnceCell;
 
 pub use self::{
     child::{ServiceProcess, TestProcess},
-    console_producer::produce_with_console,
+    kafka::{ConsoleProducer, TopicRecorder},
     postgres::ReplicatedPostgres,
-    redis::PrivateRedis,
     span_collector::{SpanCollector, attribute},
+    variables::ServiceVariables,
     wait::{SchedulingDelay, TIMEOUT, wait_for, wait_until},
 };
-use crate::{
-    coordinators::{self, CoordinatorCluster},
-    servers::{Config, Server, ServerEndpoints, Servers},
-    trace_store,
-};
-
-/// The environment variable with the addresses of running servers: [`ServerEndpoints`] as JSON.
-pub const SERVERS_VARIABLE: &str = "PLUMBLINE_TEST_SERVERS";
-/// The environment variable with the endpoints of running coordinators, separated by commas.
-pub const COORDINATORS_VARIABLE: &str = "PLUMBLINE_TEST_COORDINATORS";
-/// The environment variable that selects the trace store of shops in tests: `embedded` (default) or `jaeger`.
-pub const TRACES_VARIABLE: &str = "PLUMBLINE_TEST_TRACES";
-/// Servers that all tests share.
-pub const SHARED_SERVERS: [Server; 2] = [Server::Postgres, Server::Kafka];
 
 static SERVERS: OnceCell<TestServers> = OnceCell::const_new();
 static COORDINATORS: OnceCell<TestCoordinators> = OnceCell::const_new();
@@ -126,6 +121,17 @@ pub async fn coordinators() -> &'static TestCoordinators {
             }
         })
         .await
+}
+
+/// Returns a client of the shared coordinators, with a key prefix that no other test uses.
+pub async fn cluster() -> Cluster {
+    cluster_at(coordinators().await.endpoints())
+}
+
+/// Returns a client of these coordinators, with a key prefix that no other test uses and a timeout for a busy machine.
+pub fn cluster_at(endpoints: &[String]) -> Cluster {
+    let config = coordination::Config::new(endpoints, unique_prefix());
+    Cluster::new(coordination::Config { patience: Duration::from_secs(30), ..config }).expect("valid endpoints")
 }
 
 /// Starts a separate coordination cluster, whose members the test may kill, pause and restart.

@@ -38,7 +38,11 @@ pub struct PrivateRedis {
 }
 
 impl PrivateRedis {
-    pub(super) async fn start() -> Result<Self, StartError> {
+    /// Starts the server.
+    ///
+    /// # Errors
+    /// Returns an error if Redis is not installed or fails to start.
+    pub async fn start() -> Result<Self, StartError> {
         let programs = ServerPrograms::find(&[Server::Redis].into()).map_err(InstallError::Missing)?;
         let data_folder =
             DataFolder::temporary(None).map_err(|source| StartError::folder(&std::env::temp_dir(), source))?;

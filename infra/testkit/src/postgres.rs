@@ -3,7 +3,7 @@
 use std::{ops::Deref, sync::Mutex};
 
 use super::next_id;
-use crate::servers::{Config, ProcessState, Server, Servers, StartError};
+use local::servers::{Config, ProcessState, Server, Servers, StartError};
 
 /// Servers that no test is using.
 static UNUSED: Mutex<Vec<Servers>> = Mutex::new(Vec::new());
@@ -13,7 +13,7 @@ const SERVERS: [Server; 2] = [Server::Postgres, Server::Replica];
 /// A PostgreSQL with a replica, for exclusive use by one test.
 ///
 /// The test may kill, pause and restart both, and pause replication
-/// ([`Replica::pause_replay`](crate::servers::Replica::pause_replay)). Later tests of this process may reuse the
+/// ([`Replica::pause_replay`](local::servers::Replica::pause_replay)). Later tests of this process may reuse the
 /// servers, unless this test fails.
 #[derive(Debug)]
 pub struct ReplicatedPostgres {

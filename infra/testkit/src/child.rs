@@ -9,15 +9,13 @@ use std::{
     time::Duration,
 };
 
-use nix::unistd::Pid;
+use nix::{sys::signal::Signal, unistd::Pid};
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines},
     process::{self, ChildStdin, ChildStdout},
     sync::{mpsc, oneshot},
     time::timeout,
 };
-
-use crate::process::Signal;
 
 /// The role of the process and its arguments, separated by spaces.
 const ROLE: &str = "PLUMBLINE_TEST_ROLE";
