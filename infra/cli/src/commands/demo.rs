@@ -106,7 +106,7 @@ fn next_steps(shop_status: &ShopStatus) -> String {
 metrics            {order}/metrics
 place an order     ./plumbline order 85123A=6
 bought together    curl -s '{recommendation}/recommendations?sku=85123A&limit=5'
-kill a service    ./plumbline kill inventory && ./plumbline order 85123A=6; ./plumbline restart inventory
+kill a service     ./plumbline kill inventory && ./plumbline order 85123A=6; ./plumbline restart inventory
 coordinators       ./plumbline cluster; ./plumbline settings list
 load               ./plumbline load synthetic --rate 1000 --for 10
 audit again        ./plumbline audit

@@ -50,6 +50,13 @@ type Statement<'q> = Query<'q, Postgres, PgArguments>;
 /// `application_name` of the database connections.
 const APPLICATION: &str = "plumbline-inventory";
 
+/// Append only: databases store the checksum of each migration.
+const MIGRATIONS: &[(&str, &str)] = &[
+    ("inventory", include_str!("../../migrations/0001_inventory.sql")),
+    ("traces", include_str!("../../migrations/0002_traces.sql")),
+    ("locks", include_str!("../../migrations/0003_locks.sql")),
+];
+
 /// The database of the inventory service. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Store {
@@ -105,7 +112,7 @@ impl Store {
     /// # Errors
     /// Returns an error if the database is unavailable or a migration fails.
     pub async fn migrate(&self) -> Result<(), MigrationError> {
-        database::migrate(&self.pool, &sqlx::migrate!("./migrations")).await
+        database::migrate(&self.pool, MIGRATIONS).await
     }
 
     /// Returns the connection pool, for the inbox.

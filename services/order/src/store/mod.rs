@@ -39,6 +39,9 @@ const INSERT_CATALOGUE_DEAD_LETTER: &str =
     "INSERT INTO catalogue_dead_letters (partition, message_offset) VALUES ($1, $2)
      ON CONFLICT DO NOTHING";
 
+/// Append only: databases store the checksum of each migration.
+const MIGRATIONS: &[(&str, &str)] = &[("orders", include_str!("../../migrations/0001_orders.sql"))];
+
 /// The database of the order service. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Store {
@@ -92,7 +95,7 @@ impl Store {
     /// # Errors
     /// Returns an error if the database or a migration fails.
     pub async fn migrate(&self) -> Result<(), MigrationError> {
-        database::migrate(&self.pool, &sqlx::migrate!("./migrations")).await
+        database::migrate(&self.pool, MIGRATIONS).await
     }
 
     /// Returns the connection pool, for the inbox.

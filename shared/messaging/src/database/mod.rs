@@ -24,8 +24,8 @@ use opentelemetry::{
     metrics::{Gauge, UpDownCounter},
 };
 use sqlx::{
-    Connection, PgPool, Postgres,
-    migrate::{MigrateError, Migrator},
+    Connection, PgPool, Postgres, SqlStr,
+    migrate::{MigrateError, Migration, MigrationType, Migrator},
     pool::PoolConnection,
     postgres::{PgConnectOptions, PgPoolOptions},
 };
@@ -128,11 +128,17 @@ pub async fn acquire(pool: &PgPool, trace: Option<TraceContext>) -> Result<PoolC
 
 /// Runs the outbox, inbox and service migrations. Safe to run concurrently.
 ///
+/// `migrations` has the name and SQL of each version, from 1. `sqlx::migrate!` would list them, but it compiles sqlx and
+/// tokio a second time.
+///
 /// # Errors
 /// Returns an error if the database fails or a migration fails.
-pub async fn migrate(pool: &PgPool, migrations: &Migrator) -> Result<(), MigrationError> {
+pub async fn migrate(pool: &PgPool, migrations: &[(&'static str, &'static str)]) -> Result<(), MigrationError> {
     migrate_messaging(pool).await.map_err(Error::from)?;
-    migrations.run(pool).await?;
+    let migrations = migrations.iter().zip(1..).map(|(&(name, sql), version)| {
+        Migration::new(version, name.into(), MigrationType::Simple, SqlStr::from_static(sql), false)
+    });
+    Migrator::with_migrations(migrations.collect()).run(pool).await?;
     Ok(())
 }
 
