@@ -95,7 +95,6 @@ impl App {
 
         let relay = relay::start(relay::Config {
             pacing: settings.relay,
-            candidate: coordination.candidate().cloned(),
             ..relay::Config::new(bootstrap, topics.clone(), store.options().clone())
         });
         let order_consumer = start_order_consumer(bootstrap, topics, settings.consumer, (&store, &locks), &relay)?;

@@ -93,7 +93,6 @@ impl App {
 
         let relay = relay::start(relay::Config {
             pacing: settings.relay,
-            candidate: coordination.candidate().cloned(),
             ..relay::Config::new(bootstrap, topics.clone(), store.options().clone())
         });
         let decision_waiters = DecisionWaiters::default();

@@ -17,7 +17,7 @@ const ALLOWED_DEPENDENCIES: &[(&str, &[&str])] = &[
     ("telemetry", &[]),
     // Registration, service discovery and live settings are the same for all services.
     ("service", &["contracts", "telemetry", "coordination"]),
-    // Relays are elected per bucket, and their batch sizes are live settings.
+    // Batch sizes are live settings.
     ("messaging", &["contracts", "telemetry", "coordination"]),
     ("coordination", &["telemetry"]),
     // The cluster stores fencing epochs and the current lock strategy.

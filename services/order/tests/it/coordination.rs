@@ -1,4 +1,4 @@
-//! Service discovery, elections and live settings with real coordinators.
+//! Service discovery and live settings with real coordinators.
 
 use std::{process::Command, time::Duration};
 
@@ -6,13 +6,12 @@ use contracts::event::OrderPlaced;
 use coordination::{
     Cluster, Name,
     discovery::{self, Instances},
-    election,
     settings::{Control, SetError},
 };
 use futures::future::join_all;
 use order::SERVICE;
 use serde_json::Value;
-use testkit::sql::owned_buckets;
+use testkit::{sql::owned_buckets, wait_until};
 
 use crate::env::{ServiceProcess, TestClient, TestEnv, wait_for};
 
@@ -42,14 +41,6 @@ impl CoordinatedFixture {
         ];
         ServiceProcess::start_with(env, &variables).await
     }
-
-    async fn owners(&self) -> Vec<String> {
-        let owner = async |bucket: u16| {
-            let leader = election::leader(&self.cluster, &SERVICE.join(&format!("relay.{bucket}"))).await.unwrap();
-            leader.map(|leader| leader.candidate)
-        };
-        join_all((0..messaging::BUCKETS).map(owner)).await.into_iter().flatten().collect()
-    }
 }
 
 fn registered(instances: &Instances) -> Vec<(String, String)> {
@@ -65,28 +56,14 @@ async fn instances_share_the_buckets_and_take_over_those_of_a_killed_one() {
     let (env, fixture) = (TestEnv::new().await, CoordinatedFixture::shared().await);
     let events = env.published_events();
     let (first, second) = (fixture.start(&env, "order-1").await, fixture.start(&env, "order-2").await);
-    let number = |owners: &[String], name: &str| owners.iter().filter(|owner| *owner == name).count();
-    wait_for("each instance to be elected for half of the buckets and to own them", || async {
-        let owners = fixture.owners().await;
-        let even = number(&owners, "order-1") == 4 && number(&owners, "order-2") == 4;
-        (even && owned_buckets(&env.database).await == [4, 4]).then_some(())
-    })
-    .await;
+    wait_until("each instance to own half of the buckets", async || owned_buckets(&env.database).await == [4, 4]).await;
 
     drop(first);
     let orders = join_all((0..20).map(|_| second.client.place(&[("A", 1)]))).await;
     for order in &orders {
         events.wait_for_first::<OrderPlaced>(order.id).await;
     }
-    assert_eq!(
-        owned_buckets(&env.database).await,
-        [8],
-        "the running instance relays all buckets before the dead one's lease expires"
-    );
-    wait_for("the other instance to be elected for all buckets", || async {
-        (number(&fixture.owners().await, "order-2") == 8).then_some(())
-    })
-    .await;
+    assert_eq!(owned_buckets(&env.database).await, [8], "the running instance relays all buckets");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,7 +119,7 @@ async fn an_instance_is_registered_until_its_shutdown() {
         wait_for("the instance to be deregistered", || async { registered(&instances).is_empty().then_some(()) }).await;
     });
     deregistered.await.expect("the instance deregisters before its lease expires");
-    assert!(fixture.owners().await.is_empty(), "its buckets are released");
+    wait_until("its buckets to be released", async || owned_buckets(&env.database).await.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -150,10 +127,8 @@ async fn orders_are_accepted_without_one_coordinator_and_without_all() {
     let (env, coordinators) = (TestEnv::new().await, testkit::private_coordinators(3).await);
     let (fixture, events) = (CoordinatedFixture::at(&coordinators.endpoints()), env.published_events());
     let process = fixture.start(&env, "order-1").await;
-    wait_for("the instance to be elected for all buckets", || async {
-        (fixture.owners().await.len() == 8).then_some(())
-    })
-    .await;
+    let instances = discovery::watch(&fixture.cluster, &SERVICE);
+    wait_until("the instance to be registered", async || !registered(&instances).is_empty()).await;
     let order = async || {
         let orders = join_all((0..10).map(|_| process.client.place(&[("A", 1)]))).await;
         for order in orders {

@@ -1,11 +1,9 @@
 //! The relay: sends frames from the outbox to Kafka in order, and deletes them when Kafka has acknowledged them.
 //!
-//! Each bucket is relayed by one instance. If there are coordinators, they elect this instance, but the owner is
-//! whoever holds the bucket's session lock in PostgreSQL. So the buckets of a dead instance are free as soon as its
-//! connection ends, and relaying continues while no coordinator is available. If two instances briefly relay the same
-//! bucket, a frame is sent twice, in order. That is harmless, because consumers are idempotent.
+//! Each bucket is relayed by the instance that holds its session lock in PostgreSQL, so the buckets of a dead instance
+//! are free as soon as its connection ends. If two instances briefly relay the same bucket, a frame is sent twice, in
+//! order. That is harmless, because consumers are idempotent.
 
-mod assignment;
 mod buckets;
 mod producer;
 mod session;
@@ -14,19 +12,13 @@ use std::{sync::Arc, time::Duration};
 
 use coordination::{
     Name,
-    election::{Candidate, ShardedDuty},
     settings::{DefineError, Definitions, Integer, Milliseconds, Setting},
 };
 use sqlx::postgres::PgConnectOptions;
 use tokio::{sync::Notify, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-use crate::{BUCKETS, RETRY_BACKOFF, TopicNames, metric_definitions::METRICS, outbox};
-
-/// Name of the relay duty. Each bucket has its own election, `<service>.relay.<bucket>`.
-const RELAY_DUTY: Name = Name::literal("relay");
-/// Time until a dead owner's bucket has a new elected owner. Another instance relays it before that.
-const TTL: Duration = Duration::from_secs(5);
+use crate::{RETRY_BACKOFF, TopicNames, metric_definitions::METRICS, outbox};
 
 const MAX_FRAMES: Integer = Integer { default: 64, range: 1..=1_000 };
 const MIN_READ_INTERVAL: Milliseconds =
@@ -47,8 +39,6 @@ pub struct Config {
     pub poll_interval: Duration,
     /// How long librdkafka waits for a fuller batch (`linger.ms`).
     pub linger: Duration,
-    /// The identity for bucket elections. If `None`, the running instances share the buckets evenly.
-    pub candidate: Option<Candidate>,
 }
 
 impl Config {
@@ -61,7 +51,6 @@ impl Config {
             pacing: RelaySettings::default(),
             poll_interval: Duration::from_millis(25),
             linger: Duration::from_millis(2),
-            candidate: None,
         }
     }
 }
@@ -140,8 +129,7 @@ pub fn start(config: Config) -> Handle {
     let stop = CancellationToken::new();
     let stopped = stop.clone();
     let waker = Waker(Arc::new(Notify::new()));
-    let duty = config.candidate.clone().map(|candidate| ShardedDuty::campaign(candidate, &RELAY_DUTY, BUCKETS, TTL));
-    let (owned, ownership) = buckets::start(config.database.clone(), duty, stopped.clone());
+    let (owned, ownership) = buckets::start(config.database.clone(), stopped.clone());
     let measuring = tokio::spawn(outbox::record_depth_metrics(config.database.clone(), owned.clone(), stopped.clone()));
     let relaying = tokio::spawn(run(config, waker.clone(), owned, stopped));
     Handle { waker, stop, tasks: vec![relaying, ownership, measuring] }

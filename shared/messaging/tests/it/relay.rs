@@ -1,15 +1,9 @@
 //! Committed events reach Kafka in order and are then deleted from the outbox.
 
-use std::{collections::HashMap, time::Duration};
+use std::collections::HashMap;
 
 use contracts::OrderId;
-use coordination::{
-    Cluster, Config, Name,
-    discovery::{self, Instance},
-    election::{self, Candidate},
-};
-use futures::future;
-use messaging::{BUCKETS, outbox, relay};
+use messaging::{BUCKETS, outbox};
 use rdkafka::Message as _;
 use telemetry::{
     baggage::Baggage,
@@ -18,8 +12,6 @@ use telemetry::{
 use testkit::sql::owned_buckets;
 
 use crate::env::{TestEnv, confirmed, header, number, wait_until};
-
-const SERVICE: Name = Name::literal("test");
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_event_arrives_as_a_cloud_event_with_its_key_and_trace() {
@@ -99,51 +91,11 @@ async fn running_relays_share_the_buckets_and_take_over_those_of_a_stopped_one()
     wait_until("one relay to own all buckets", async || owned_buckets(&env.pool).await == [8]).await;
     let second = env.relay();
     wait_until("two relays to own four buckets each", async || owned_buckets(&env.pool).await == [4, 4]).await;
+    let third = env.relay();
+    wait_until("three relays to own all buckets", async || owned_buckets(&env.pool).await == [2, 3, 3]).await;
+    third.shutdown().await;
     first.shutdown().await;
     wait_until("the other relay to own all buckets", async || owned_buckets(&env.pool).await == [8]).await;
     second.shutdown().await;
     wait_until("all buckets to be released", async || owned_buckets(&env.pool).await.is_empty()).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn elected_owners_relay_and_relaying_continues_without_coordinators() {
-    let env = TestEnv::new().await;
-    let coordinators = testkit::private_coordinators(1).await;
-    let cluster = Cluster::new(Config::new(coordinators.endpoints(), "test")).unwrap();
-    let join = |name: &str| {
-        let candidate = Candidate { cluster: cluster.clone(), service: SERVICE, instance: name.parse().unwrap() };
-        let instance = Instance { id: candidate.instance.clone(), address: String::new(), load: 0 };
-        let registration = discovery::register(&cluster, &SERVICE, instance, Duration::from_secs(5));
-        let config = relay::Config { candidate: Some(candidate), ..env.relay_config() };
-        (registration, relay::start(config))
-    };
-    let owner = async |bucket: u16| {
-        let election = format!("test.relay.{bucket}").parse().unwrap();
-        election::leader(&cluster, &election).await.unwrap().map(|leader| leader.candidate)
-    };
-    let (first_registration, first) = join("first");
-    wait_until("one relay to own all buckets", async || owned_buckets(&env.pool).await == [8]).await;
-    let (_second_registration, second) = join("second");
-    wait_until("two relays to own four buckets each", async || owned_buckets(&env.pool).await == [4, 4]).await;
-    wait_until("each relay to be elected for four buckets", async || {
-        let owners = future::join_all((0..BUCKETS).map(owner)).await;
-        ["first", "second"].iter().all(|name| owners.iter().flatten().filter(|owner| owner == name).count() == 4)
-    })
-    .await;
-
-    coordinators.kill(0).await;
-    let orders: Vec<OrderId> = (0..50).map(|_| OrderId::generate()).collect();
-    env.publish(&orders, 0).await;
-    wait_until("all events to be sent without coordinators", async || env.outbox_depth().await == 0).await;
-    drop(first_registration);
-    first.shutdown().await;
-    wait_until("the other relay to own all buckets", async || owned_buckets(&env.pool).await == [8]).await;
-    env.publish(&orders, 1).await;
-    wait_until("all events to be sent by the other relay", async || env.outbox_depth().await == 0).await;
-    coordinators.restart(0).await.unwrap();
-    let (_third_registration, third) = join("third");
-    wait_until("buckets to be shared by election again", async || owned_buckets(&env.pool).await == [4, 4]).await;
-    second.shutdown().await;
-    third.shutdown().await;
-    coordinators.stop().await;
 }

@@ -193,7 +193,8 @@ async fn other_traces(test_shop: &TestShop, instances: u16) {
         "inventory: put product",
         "order: process catalog.v1",
         "inventory: adjust stock",
-        "order: etcdserverpb.KV/Txn",
+        "order: etcdserverpb.KV/Put",
+        "inventory: etcdserverpb.KV/Txn",
         "inventory: etcdserverpb.KV/Range",
         "recommendation: etcdserverpb.Lease/LeaseGrant",
     ];
