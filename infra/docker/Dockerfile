@@ -13,7 +13,7 @@ COPY . .
 RUN set -eu; \
     mkdir /manifests; \
     find . \( -name Cargo.toml -o -name Cargo.lock \) -exec cp --parents -t /manifests {} +; \
-    find . \( -path '*/src/lib.rs' -o -path '*/src/main.rs' \) | while read -r target; do \
+    find . \( -path '*/src/lib.rs' -o -path '*/src/main.rs' -o -path '*/benches/*.rs' \) | while read -r target; do \
         mkdir -p "/manifests/${target%/*}"; \
         echo 'fn main() {}' >"/manifests/$target"; \
     done
