@@ -36,35 +36,24 @@ pub enum AdvanceError {
     Database(#[from] sqlx::Error),
 }
 
-/// SQL fragments that lock and advance the inbox offsets, for a statement whose first four parameters are bound by
-/// `bind_offset_ranges`.
-///
-/// `inbox_sql!(lock)` defines two CTEs: `batch` with the offset ranges, and `positions` with the locked rows whose
-/// offset is not past the start of the batch. Fewer `positions` than ranges mean that another consumer has processed
-/// part of the batch. Rows are locked in a fixed order, so that batches of several partitions can't deadlock.
-///
-/// `inbox_sql!(advance)` is the `UPDATE` of these rows. The caller can append conditions with `AND`.
-#[macro_export]
-macro_rules! inbox_sql {
-    (lock) => {
-        "batch AS (
-        SELECT * FROM unnest($1::text[], $2::integer[], $3::bigint[], $4::bigint[])
-                   AS batch (topic, partition, next_offset, first_offset)
-    ), positions AS (
-        SELECT stored.topic, stored.partition, batch.next_offset
-          FROM inbox_position AS stored JOIN batch USING (topic, partition)
+/// Updates the rows whose offset is not past the start of the batch. They are locked in a fixed order, so that batches
+/// of several partitions can't deadlock.
+const ADVANCE: &str = "
+    WITH positions AS (
+        SELECT topic, partition, batch.next_offset
+          FROM unnest($1::text[], $2::integer[], $3::bigint[], $4::bigint[])
+               AS batch (topic, partition, next_offset, first_offset)
+          JOIN inbox_position AS stored USING (topic, partition)
          WHERE stored.next_offset <= batch.first_offset
-         ORDER BY stored.topic, stored.partition
-           FOR UPDATE OF stored
-    )"
-    };
-    (advance) => {
-        "UPDATE inbox_position AS stored SET next_offset = positions.next_offset
-      FROM positions WHERE stored.topic = positions.topic AND stored.partition = positions.partition"
-    };
-}
+         ORDER BY topic, partition FOR UPDATE OF stored
+    )
+    UPDATE inbox_position AS stored SET next_offset = positions.next_offset FROM positions
+     WHERE (stored.topic, stored.partition) = (positions.topic, positions.partition)";
 
-const ADVANCE: &str = concat!("WITH ", inbox_sql!(lock), " ", inbox_sql!(advance));
+const SELECT_OFFSETS: &str = "SELECT topic, partition, next_offset FROM inbox_position WHERE topic = ANY($1)";
+
+const RECONCILE: &str = "INSERT INTO inbox_position AS stored (topic, partition, next_offset) VALUES ($1, $2, 0)
+         ON CONFLICT (topic, partition) DO UPDATE SET next_offset = $3 WHERE stored.next_offset > $4";
 
 /// Advances the inbox offsets past a batch. Fails if another transaction has done so.
 ///
@@ -79,7 +68,7 @@ pub async fn advance(connection: &mut PgConnection, ranges: &[OffsetRange]) -> R
     if advanced == ranges.len() as u64 { Ok(()) } else { Err(AdvanceError::Superseded) }
 }
 
-/// Binds offset ranges as the first four parameters of a statement with `inbox_sql!`.
+/// Binds offset ranges as the next four parameters of a statement: arrays of topics, partitions, ends and starts.
 pub fn bind_offset_ranges<'q>(
     statement: Query<'q, Postgres, PgArguments>,
     ranges: &[OffsetRange],
@@ -117,10 +106,7 @@ pub(crate) async fn offsets(
     executor: impl PgExecutor<'_>,
     topics: &[String],
 ) -> Result<Vec<(String, i32, i64)>, sqlx::Error> {
-    sqlx::query_as("SELECT topic, partition, next_offset FROM inbox_position WHERE topic = ANY($1)")
-        .bind(topics)
-        .fetch_all(executor)
-        .await
+    sqlx::query_as(SELECT_OFFSETS).bind(topics).fetch_all(executor).await
 }
 
 /// Creates missing rows and resets offsets beyond the end of the partition.
@@ -137,16 +123,7 @@ pub(crate) async fn reconcile(
     low: i64,
     end: i64,
 ) -> Result<(), sqlx::Error> {
-    sqlx::query(
-        "INSERT INTO inbox_position AS stored (topic, partition, next_offset) VALUES ($1, $2, 0)
-         ON CONFLICT (topic, partition) DO UPDATE SET next_offset = $3 WHERE stored.next_offset > $4",
-    )
-    .bind(topic)
-    .bind(partition)
-    .bind(low)
-    .bind(end)
-    .execute(executor)
-    .await?;
+    sqlx::query(RECONCILE).bind(topic).bind(partition).bind(low).bind(end).execute(executor).await?;
     Ok(())
 }
 

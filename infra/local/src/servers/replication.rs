@@ -29,11 +29,11 @@ max_slot_wal_keep_size = 2GB
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Positions are bytes in the write-ahead log (`pg_lsn`).
-const REPLICA_STATUS: &str =
-    "SELECT pg_last_wal_replay_lsn()::text, (pg_last_wal_replay_lsn() - '0/0'::pg_lsn)::bigint,
-        coalesce(extract(epoch FROM clock_timestamp() - pg_last_xact_replay_timestamp()), 0)::float8,
-        pg_get_wal_replay_pause_state() <> 'not paused',
-        EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming')";
+const REPLICA_STATUS: &str = "
+    SELECT pg_last_wal_replay_lsn()::text AS lsn, (pg_last_wal_replay_lsn() - '0/0'::pg_lsn)::bigint AS position,
+           coalesce(extract(epoch FROM clock_timestamp() - pg_last_xact_replay_timestamp()), 0)::float8 AS lag,
+           pg_get_wal_replay_pause_state() <> 'not paused' AS paused,
+           EXISTS (SELECT FROM pg_stat_wal_receiver WHERE status = 'streaming') AS streaming";
 const PRIMARY_POSITION: &str = "SELECT pg_current_wal_lsn()::text, (pg_current_wal_lsn() - '0/0'::pg_lsn)::bigint";
 
 /// Address and credentials of PostgreSQL's replica.
@@ -116,15 +116,15 @@ impl Replica {
         let primary_position = timeout(STATUS_TIMEOUT, primary_position(&self.primary)).await.ok().and_then(Result::ok);
         let query = async { sqlx::query(REPLICA_STATUS).fetch_one(&mut superuser(&self.replica).await?).await };
         let row = timeout(STATUS_TIMEOUT, query).await.map_err(|_| sqlx::Error::PoolTimedOut)??;
-        let position: i64 = row.try_get(1)?;
+        let position: i64 = row.try_get("position")?;
         let lag_bytes =
             primary_position.as_ref().map(|(_, primary)| primary.saturating_sub(position).max(0).unsigned_abs());
-        let lag = if lag_bytes == Some(0) { 0.0 } else { row.try_get::<f64, _>(2)?.max(0.0) };
+        let lag = if lag_bytes == Some(0) { 0.0 } else { row.try_get::<f64, _>("lag")?.max(0.0) };
         Ok(ReplicationStatus {
-            streaming: row.try_get(4)?,
-            paused: row.try_get(3)?,
+            streaming: row.try_get("streaming")?,
+            paused: row.try_get("paused")?,
             primary_position: primary_position.map(|(text, _)| text),
-            replay_position: row.try_get(0)?,
+            replay_position: row.try_get("lsn")?,
             lag_bytes,
             lag: Duration::from_secs_f64(lag),
         })

@@ -101,9 +101,9 @@ impl Snapshot<'_> {
         let mut rows = sqlx::query(FRAMES).fetch(&mut *self.transaction);
         while let Some(row) = rows.try_next().await.map_err(failed)? {
             each(OutboxFrame {
-                id: row.try_get(0).map_err(failed)?,
-                messages: row.try_get(1).map_err(failed)?,
-                written_at: row.try_get::<OffsetDateTime, _>(2).map_err(failed)?.into(),
+                id: row.try_get("id").map_err(failed)?,
+                messages: row.try_get("message_count").map_err(failed)?,
+                written_at: row.try_get::<OffsetDateTime, _>("written_at").map_err(failed)?.into(),
             });
         }
         Ok(())

@@ -18,7 +18,7 @@ use crate::{
 const ORDERS: CursorQuery<Order> = CursorQuery {
     table: "orders",
     declare: "DECLARE audited_orders NO SCROLL CURSOR FOR
-        SELECT id, status, placed_at, lines, total_minor, currency, rejection FROM orders ORDER BY id",
+        SELECT id AS order_id, status, placed_at, lines, total_minor, currency, rejection FROM orders ORDER BY id",
     fetch: "FETCH 1000 FROM audited_orders",
     read: order,
 };
@@ -79,13 +79,13 @@ impl OrderRecords {
 }
 
 fn key(row: &PgRow) -> Result<String, sqlx::Error> {
-    row.try_get(1)
+    row.try_get("key")
 }
 
 /// A query that is read through a cursor.
 struct CursorQuery<T> {
     table: &'static str,
-    /// Declares a cursor over rows that start with an order ID and are sorted by it. The query is planned, and if
+    /// Declares a cursor over rows that have an `order_id` and are sorted by it. The query is planned, and if
     /// necessary sorted, once for all pages.
     declare: &'static str,
     /// Fetches the next page.
@@ -126,7 +126,7 @@ impl<T> CursorReader<T> {
         let database = snapshot.database;
         let rows = sqlx::query(self.query.fetch).fetch_all(&mut *snapshot.transaction).await;
         for row in rows.map_err(failed(database))? {
-            let order: OrderId = row.try_get::<Uuid, _>(0).map_err(failed(database))?.into();
+            let order: OrderId = row.try_get::<Uuid, _>("order_id").map_err(failed(database))?.into();
             let read = (self.query.read)(&row);
             let read = read.map_err(|source| AuditError::Row { database, table: self.query.table, order, source })?;
             self.page.push_back((order, read));
@@ -147,9 +147,8 @@ impl<T> fmt::Debug for CursorReader<T> {
 #[error("{0} is not a status code")]
 struct UnknownStatus(i16);
 
-/// Decodes `id, status, placed_at, lines, total_minor, currency, rejection`, except the ID.
 fn order(row: &PgRow) -> Result<Order, sqlx::Error> {
-    let status = match row.try_get::<i16, _>(1)? {
+    let status = match row.try_get::<i16, _>("status")? {
         0 => OrderStatus::Pending,
         1 => OrderStatus::Confirmed,
         2 => OrderStatus::Rejected,
@@ -158,24 +157,23 @@ fn order(row: &PgRow) -> Result<Order, sqlx::Error> {
     };
     Ok(Order {
         status,
-        placed_at: row.try_get::<OffsetDateTime, _>(2)?.into(),
-        lines: row.try_get::<Json<_>, _>(3)?.0,
-        total_minor: row.try_get(4)?,
-        currency: row.try_get(5)?,
-        rejection: row.try_get::<Option<Json<_>>, _>(6)?.map(|json| json.0),
+        placed_at: row.try_get::<OffsetDateTime, _>("placed_at")?.into(),
+        lines: row.try_get::<Json<_>, _>("lines")?.0,
+        total_minor: row.try_get("total_minor")?,
+        currency: row.try_get("currency")?,
+        rejection: row.try_get::<Option<Json<_>>, _>("rejection")?.map(|json| json.0),
     })
 }
 
-/// Decodes `order_id, status, lines, direct`, except the ID.
 fn reservation(row: &PgRow) -> Result<Reservation, sqlx::Error> {
-    let status = match row.try_get::<i16, _>(1)? {
+    let status = match row.try_get::<i16, _>("status")? {
         0 => ReservationStatus::Held,
         1 => ReservationStatus::Confirmed,
         2 => ReservationStatus::Rejected,
         3 => ReservationStatus::Released,
         code => return Err(unknown(code)),
     };
-    Ok(Reservation { status, lines: row.try_get::<Json<_>, _>(2)?.0, direct: row.try_get(3)? })
+    Ok(Reservation { status, lines: row.try_get::<Json<_>, _>("lines")?.0, direct: row.try_get("direct")? })
 }
 
 fn unknown(code: i16) -> sqlx::Error {

@@ -13,19 +13,20 @@ use crate::{
 
 /// Reads both tables completely, as it sums all adjustments. The sums are read as text, because corrupted rows can make
 /// them exceed `bigint`.
-const STOCK_ROWS: &str = "SELECT sku, stock.available, stock.reserved, adjusted.delta::text, coalesce(adjusted.rows, 0)
+const STOCK_ROWS: &str = "
+     SELECT sku, stock.available, stock.reserved, adjusted.delta::text, coalesce(adjusted.rows, 0) AS adjustments
        FROM stock FULL JOIN
             (SELECT sku, sum(delta) AS delta, count(*) AS rows FROM stock_adjustments GROUP BY sku) AS adjusted
             USING (sku)";
 
 /// Reads all reservations, but only in a pass that finds an oversold SKU: no service selects reservations by SKU, so
 /// there is no index. Reservations of one transaction have the same time; their IDs show which order was placed first.
-const LAST_RESERVATIONS: &str = "SELECT sku, order_id, pieces, decided_at, direct
-       FROM (SELECT sku, order_id, (line ->> 'quantity')::bigint AS pieces, decided_at, direct,
+const LAST_RESERVATIONS: &str = "SELECT sku, order_id, units, decided_at, direct
+       FROM (SELECT sku, order_id, (line ->> 'quantity')::bigint AS units, decided_at, direct,
                     row_number() OVER (PARTITION BY sku ORDER BY decided_at DESC, order_id DESC) AS place
                FROM reservations, jsonb_array_elements(lines) AS line
                     JOIN unnest($1::text[]) AS oversold (sku) ON sku = line ->> 'sku'
-              WHERE status IN (0, 1)) AS takers
+              WHERE status IN (0, 1)) AS owners
       WHERE place <= $2
       ORDER BY sku, place";
 
@@ -60,17 +61,20 @@ impl Snapshot<'_> {
 }
 
 fn stock_row(row: &PgRow) -> Result<(StockRow, u64), sqlx::Error> {
-    let available: Option<i64> = row.try_get(1)?;
-    let reserved: Option<i64> = row.try_get(2)?;
+    let available: Option<i64> = row.try_get("available")?;
+    let reserved: Option<i64> = row.try_get("reserved")?;
     let level = available.zip(reserved).map(|(available, reserved)| StockLevel { available, reserved });
-    let adjusted = row.try_get::<Option<&str>, _>(3)?.map_or(Ok(0), str::parse);
+    let adjusted = row.try_get::<Option<&str>, _>("delta")?.map_or(Ok(0), str::parse);
     let adjusted = adjusted.map_err(|error| sqlx::Error::Decode(Box::new(error)))?;
-    let adjustments: i64 = row.try_get(4)?;
-    Ok((StockRow { sku: row.try_get(0)?, level, adjusted }, adjustments.unsigned_abs()))
+    let adjustments: i64 = row.try_get("adjustments")?;
+    Ok((StockRow { sku: row.try_get("sku")?, level, adjusted }, adjustments.unsigned_abs()))
 }
 
 fn reservation_owner(row: &PgRow) -> Result<(String, ReservationOwner), sqlx::Error> {
-    let order = row.try_get::<uuid::Uuid, _>(1)?.into();
-    let decided_at = row.try_get::<OffsetDateTime, _>(3)?.into();
-    Ok((row.try_get(0)?, ReservationOwner { order, units: row.try_get(2)?, decided_at, direct: row.try_get(4)? }))
+    let order = row.try_get::<uuid::Uuid, _>("order_id")?.into();
+    let decided_at = row.try_get::<OffsetDateTime, _>("decided_at")?.into();
+    Ok((
+        row.try_get("sku")?,
+        ReservationOwner { order, units: row.try_get("units")?, decided_at, direct: row.try_get("direct")? },
+    ))
 }

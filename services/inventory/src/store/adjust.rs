@@ -8,10 +8,7 @@ use contracts::{
     inventory::{Adjustment, Stock},
 };
 use locks::FencingToken;
-use messaging::{
-    database::router::{self, WritePosition},
-    snapshot_columns,
-};
+use messaging::database::router::{self, WritePosition};
 use service::idempotency::IdempotencyClaim;
 use sqlx::{Connection as _, FromRow, PgConnection, Row as _, postgres::PgRow};
 use telemetry::{
@@ -38,20 +35,19 @@ const LOCK: &str = "SELECT sku, available, reserved, version, token_epoch, token
        FROM stock WHERE sku = $1 FOR UPDATE";
 
 /// Updates a locked row. Its fencing token never decreases.
-const SET: &str = concat!(
-    "UPDATE stock SET available = $2, version = version + 1,
-            token_epoch = greatest(token_epoch, $3),
-            token_counter = CASE WHEN $3 > token_epoch THEN $4 ELSE greatest(token_counter, $4) END
-      WHERE sku = $1 RETURNING sku, available, reserved, version, ",
-    snapshot_columns!(write)
-);
+const SET: &str = "
+    UPDATE stock
+       SET available = $2, version = version + 1, token_epoch = greatest(token_epoch, $3),
+           token_counter = CASE WHEN $3 > token_epoch THEN $4 ELSE greatest(token_counter, $4) END
+     WHERE sku = $1
+    RETURNING sku, available, reserved, version,
+              pg_current_xact_id()::text::bigint AS xid, pg_current_snapshot()::text AS snapshot";
 
 /// Uses the unique index on the key.
-const SELECT_KEY_OWNER: &str = concat!(
-    "SELECT sku, delta, reason, available_after, reserved_after, version_after, adjusted_at, body_hash, ",
-    snapshot_columns!(row "stock_adjustments"),
-    " FROM stock_adjustments WHERE idempotency_key = $1"
-);
+const SELECT_KEY_OWNER: &str = "
+    SELECT sku, delta, reason, available_after, reserved_after, version_after, adjusted_at, body_hash, xmin AS row_xmin,
+           pg_current_snapshot()::text AS snapshot, pg_current_xact_id_if_assigned()::text::bigint AS xid
+      FROM stock_adjustments WHERE idempotency_key = $1";
 
 /// Inserts nothing if the key exists. Waits for a concurrent transaction that inserts the same key.
 const INSERT: &str = "INSERT INTO stock_adjustments (id, sku, delta, reason, idempotency_key, body_hash,
@@ -219,11 +215,19 @@ struct KeyOwner {
 
 impl<'r> FromRow<'r, PgRow> for KeyOwner {
     fn from_row(row: &'r PgRow) -> Result<Self, sqlx::Error> {
-        let sku: Sku = sku(row, 0)?;
-        let stock =
-            Stock { sku: sku.clone(), available: row.try_get(3)?, reserved: row.try_get(4)?, version: row.try_get(5)? };
-        let adjusted_at = row.try_get::<OffsetDateTime, _>(6)?.into();
-        let adjustment = Adjustment { sku, delta: row.try_get(1)?, reason: row.try_get(2)?, stock, adjusted_at };
-        Ok(Self { adjustment: Committed::new(adjustment, router::row_position(row)?), body_hash: row.try_get(7)? })
+        let sku: Sku = sku(row)?;
+        let stock = Stock {
+            sku: sku.clone(),
+            available: row.try_get("available_after")?,
+            reserved: row.try_get("reserved_after")?,
+            version: row.try_get("version_after")?,
+        };
+        let adjusted_at = row.try_get::<OffsetDateTime, _>("adjusted_at")?.into();
+        let adjustment =
+            Adjustment { sku, delta: row.try_get("delta")?, reason: row.try_get("reason")?, stock, adjusted_at };
+        Ok(Self {
+            adjustment: Committed::new(adjustment, router::row_position(row)?),
+            body_hash: row.try_get("body_hash")?,
+        })
     }
 }

@@ -161,10 +161,10 @@ async fn select_expired(
     let rows = query.fetch_all(&mut *connection).await?;
     sqlx::query(BITMAP_OFF).execute(connection).await?;
     let expired = rows.iter().map(|row| {
-        let trace: Option<&str> = row.try_get(2)?;
-        let lines = row.try_get::<Json<_>, _>(1)?.0;
+        let trace: Option<&str> = row.try_get("trace")?;
+        let lines = row.try_get::<Json<_>, _>("lines")?.0;
         let trace = trace.and_then(|text| text.parse().ok());
-        Ok((order_id(row, 0)?, ExpiredReservation { lines, trace, direct: row.try_get(3)? }))
+        Ok((order_id(row)?, ExpiredReservation { lines, trace, direct: row.try_get("direct")? }))
     });
     expired.collect()
 }

@@ -11,7 +11,7 @@ use contracts::{
 };
 use messaging::{
     database::router::{SnapshotResult, WritePosition},
-    outbox, snapshot_columns,
+    outbox,
 };
 use sqlx::{Connection as _, FromRow as _, PgPool};
 use telemetry::{
@@ -30,27 +30,26 @@ use crate::{SOURCE, domain::NewProduct};
 /// All products share one outbox bucket, so that their versions are published in order.
 const BUCKET: u16 = 0;
 
-const GET: &str = snapshot_columns!(
-    "SELECT sku, name, price_minor, currency, version, xmin AS row_xmin FROM products WHERE sku = $1"
-);
+const GET: &str = "
+    SELECT sku, name, price_minor, currency, version, products.xmin AS row_xmin, pg_current_snapshot()::text AS snapshot
+      FROM (SELECT) AS one_row LEFT JOIN products ON sku = $1";
 
 /// Sorted again, because the join does not guarantee an order.
-const PAGE: &str = concat!(
-    snapshot_columns!(
-        "SELECT sku, name, price_minor, currency, version, xmin AS row_xmin FROM products
-      WHERE sku > $1 ORDER BY sku LIMIT $2"
-    ),
-    " ORDER BY found.sku"
-);
+const PAGE: &str = "
+    SELECT page.*, (SELECT pg_current_snapshot()::text) AS snapshot
+      FROM (SELECT) AS one_row LEFT JOIN (
+               SELECT sku, name, price_minor, currency, version, xmin AS row_xmin
+                 FROM products WHERE sku > $1 ORDER BY sku LIMIT $2
+           ) AS page ON true
+     ORDER BY page.sku";
 
 /// Returns a row only if the product is new or changed.
-const PUT: &str = concat!(
-    "INSERT INTO products AS stored (sku, name, price_minor, currency, version) VALUES ($1, $2, $3, $4, 1)
-     ON CONFLICT (sku) DO UPDATE SET name = $2, price_minor = $3, currency = $4, version = stored.version + 1
-        WHERE (stored.name, stored.price_minor, stored.currency) IS DISTINCT FROM ($2, $3, $4)
-     RETURNING sku, name, price_minor, currency, version, ",
-    snapshot_columns!(write)
-);
+const PUT: &str = "
+    INSERT INTO products AS stored (sku, name, price_minor, currency, version) VALUES ($1, $2, $3, $4, 1)
+        ON CONFLICT (sku) DO UPDATE SET name = $2, price_minor = $3, currency = $4, version = stored.version + 1
+     WHERE (stored.name, stored.price_minor, stored.currency) IS DISTINCT FROM ($2, $3, $4)
+    RETURNING sku, name, price_minor, currency, version,
+              pg_current_xact_id()::text::bigint AS xid, pg_current_snapshot()::text AS snapshot";
 
 const INSERT_STOCK: &str = "INSERT INTO stock (sku) VALUES ($1) ON CONFLICT (sku) DO NOTHING";
 

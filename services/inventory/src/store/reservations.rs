@@ -3,10 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 
 use contracts::{OrderId, Sku, StockLine, Timestamp, consistency::Committed, inventory::ReservationStatus};
-use messaging::{
-    database::router::{self, WritePosition},
-    snapshot_columns,
-};
+use messaging::database::router::{self, WritePosition};
 use sqlx::{FromRow as _, PgConnection, Row as _, postgres::PgBindIterExt, types::Json};
 use telemetry::{context::TraceContext, spans::trace_statement};
 use uuid::Uuid;
@@ -21,11 +18,10 @@ use crate::{
     locking::StockLockGuard,
 };
 
-const SELECT_EXISTING: &str = concat!(
-    "SELECT order_id, status, lines, decided_at, released_at, lacking, direct, ",
-    snapshot_columns!(row "reservations"),
-    " FROM reservations WHERE order_id = ANY($1)"
-);
+const SELECT_EXISTING: &str = "
+    SELECT order_id, status, lines, decided_at, released_at, lacking, direct, xmin AS row_xmin,
+           pg_current_snapshot()::text AS snapshot, pg_current_xact_id_if_assigned()::text::bigint AS xid
+      FROM reservations WHERE order_id = ANY($1)";
 
 const STATUSES: &str = "SELECT order_id, status, direct FROM reservations WHERE order_id = ANY($1)";
 
@@ -39,7 +35,7 @@ const INSERT: &str = "WITH stored AS (
          INSERT INTO reservations (order_id, status, lines, lacking, released_at, trace, decided_at, direct)
          SELECT decided.*, $7, $8
            FROM unnest($1::uuid[], $2::smallint[], $3::jsonb[], $4::jsonb[], $5::timestamptz[], $6::text[]) AS decided)
-     SELECT pg_current_xact_id()::text::bigint";
+     SELECT pg_current_xact_id()::text::bigint AS xid";
 
 const CONFIRM: &str = "UPDATE reservations SET status = 1 WHERE order_id = ANY($1) AND status = 0 AND NOT direct";
 
@@ -118,8 +114,8 @@ async fn read_statuses(
     let rows = sqlx::query(statement).bind(orders).fetch_all(connection).await?;
     let origin = |row| {
         Ok((
-            order_id(row, 0)?,
-            ReservationOrigin { status: status_from_code(row.try_get(1)?)?, direct: row.try_get(2)? },
+            order_id(row)?,
+            ReservationOrigin { status: status_from_code(row.try_get("status")?)?, direct: row.try_get("direct")? },
         ))
     };
     rows.iter().map(origin).collect()
@@ -134,7 +130,7 @@ pub(super) async fn lines(
         return Ok(HashMap::new());
     }
     let rows = sqlx::query(LINES).bind(orders).fetch_all(connection).await?;
-    rows.iter().map(|row| Ok((order_id(row, 0)?, row.try_get::<Json<_>, _>(1)?.0))).collect()
+    rows.iter().map(|row| Ok((order_id(row)?, row.try_get::<Json<_>, _>("lines")?.0))).collect()
 }
 
 /// Inserts reservations that were decided at `now`, with `direct` for those without an order. `traces` has the sampled
@@ -149,7 +145,7 @@ pub(super) async fn insert(
         return Ok(None);
     }
     let row = bind(sqlx::query(INSERT), new, now, traces).bind(direct).fetch_one(connection).await?;
-    Ok(Some(router::write_position(row.try_get(0)?)))
+    Ok(Some(router::write_position(row.try_get("xid")?)))
 }
 
 /// Binds reservations as the next seven parameters of a statement, see [`insert`].

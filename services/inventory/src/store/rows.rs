@@ -39,12 +39,12 @@ pub(super) fn decode(error: impl std::error::Error + Send + Sync + 'static) -> s
     sqlx::Error::Decode(Box::new(error))
 }
 
-pub(super) fn sku(row: &PgRow, column: usize) -> Result<Sku, sqlx::Error> {
-    row.try_get::<&str, _>(column)?.parse().map_err(decode)
+pub(super) fn sku(row: &PgRow) -> Result<Sku, sqlx::Error> {
+    row.try_get::<&str, _>("sku")?.parse().map_err(decode)
 }
 
-pub(super) fn order_id(row: &PgRow, column: usize) -> Result<OrderId, sqlx::Error> {
-    row.try_get::<Uuid, _>(column).map(OrderId::from)
+pub(super) fn order_id(row: &PgRow) -> Result<OrderId, sqlx::Error> {
+    row.try_get::<Uuid, _>("order_id").map(OrderId::from)
 }
 
 /// A row of `sku, name, price_minor, currency, version`.
@@ -52,12 +52,12 @@ pub(super) struct ProductRow(pub(super) Product);
 
 impl<'r> FromRow<'r, PgRow> for ProductRow {
     fn from_row(row: &'r PgRow) -> Result<Self, sqlx::Error> {
-        let currency = row.try_get::<&str, _>(3)?.parse().map_err(decode)?;
+        let currency = row.try_get::<&str, _>("currency")?.parse().map_err(decode)?;
         Ok(Self(Product {
-            sku: sku(row, 0)?,
-            name: row.try_get(1)?,
-            unit_price: Money { minor: row.try_get(2)?, currency },
-            version: row.try_get(4)?,
+            sku: sku(row)?,
+            name: row.try_get("name")?,
+            unit_price: Money { minor: row.try_get("price_minor")?, currency },
+            version: row.try_get("version")?,
         }))
     }
 }
@@ -74,10 +74,10 @@ pub(super) struct StockRow(pub(super) inventory::Stock);
 impl<'r> FromRow<'r, PgRow> for StockRow {
     fn from_row(row: &'r PgRow) -> Result<Self, sqlx::Error> {
         Ok(Self(inventory::Stock {
-            sku: sku(row, 0)?,
-            available: row.try_get(1)?,
-            reserved: row.try_get(2)?,
-            version: row.try_get(3)?,
+            sku: sku(row)?,
+            available: row.try_get("available")?,
+            reserved: row.try_get("reserved")?,
+            version: row.try_get("version")?,
         }))
     }
 }
@@ -104,11 +104,11 @@ struct InvalidFencingToken(i64, i64);
 
 impl<'r> FromRow<'r, PgRow> for FencedStockRow {
     fn from_row(row: &'r PgRow) -> Result<Self, sqlx::Error> {
-        let level = StockLevel { available: row.try_get(1)?, reserved: row.try_get(2)? };
-        let (epoch, counter) = (row.try_get(4)?, row.try_get(5)?);
+        let level = StockLevel { available: row.try_get("available")?, reserved: row.try_get("reserved")? };
+        let (epoch, counter) = (row.try_get("token_epoch")?, row.try_get("token_counter")?);
         let token =
             FencingToken::from_columns(epoch, counter).ok_or_else(|| decode(InvalidFencingToken(epoch, counter)))?;
-        Ok(Self { sku: sku(row, 0)?, level, version: row.try_get(3)?, token })
+        Ok(Self { sku: sku(row)?, level, version: row.try_get("version")?, token })
     }
 }
 
@@ -118,14 +118,14 @@ pub(super) struct ExistingReservationRow(pub(super) ExistingReservation);
 impl<'r> FromRow<'r, PgRow> for ExistingReservationRow {
     fn from_row(row: &'r PgRow) -> Result<Self, sqlx::Error> {
         let reservation = inventory::Reservation {
-            order_id: order_id(row, 0)?,
-            status: status_from_code(row.try_get(1)?)?,
-            lines: row.try_get::<Json<_>, _>(2)?.0,
-            decided_at: row.try_get::<OffsetDateTime, _>(3)?.into(),
-            released_at: row.try_get::<Option<OffsetDateTime>, _>(4)?.map(Timestamp::from),
+            order_id: order_id(row)?,
+            status: status_from_code(row.try_get("status")?)?,
+            lines: row.try_get::<Json<_>, _>("lines")?.0,
+            decided_at: row.try_get::<OffsetDateTime, _>("decided_at")?.into(),
+            released_at: row.try_get::<Option<OffsetDateTime>, _>("released_at")?.map(Timestamp::from),
         };
-        let shortages: Option<Json<Vec<Shortage>>> = row.try_get(5)?;
+        let shortages: Option<Json<Vec<Shortage>>> = row.try_get("lacking")?;
         let shortages = shortages.map(|Json(shortages)| shortages).unwrap_or_default();
-        Ok(Self(ExistingReservation { reservation, shortages, direct: row.try_get(6)? }))
+        Ok(Self(ExistingReservation { reservation, shortages, direct: row.try_get("direct")? }))
     }
 }

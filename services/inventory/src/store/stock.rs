@@ -16,7 +16,6 @@ use locks::LockLost;
 use messaging::{
     crash,
     database::router::{SnapshotResult, WritePosition},
-    snapshot_columns,
 };
 use sqlx::{PgConnection, PgPool, Row as _, postgres::PgBindIterExt};
 use telemetry::context::TraceContext;
@@ -31,17 +30,18 @@ use crate::{
     locking::{StockLockGuard, WriteMode},
 };
 
-const GET: &str =
-    snapshot_columns!("SELECT sku, available, reserved, version, xmin AS row_xmin FROM stock WHERE sku = $1");
+const GET: &str = "
+    SELECT sku, available, reserved, version, stock.xmin AS row_xmin, pg_current_snapshot()::text AS snapshot
+      FROM (SELECT) AS one_row LEFT JOIN stock ON sku = $1";
 
 /// Sorted again, because the join does not guarantee an order.
-const PAGE: &str = concat!(
-    snapshot_columns!(
-        "SELECT sku, available, reserved, version, xmin AS row_xmin FROM stock
-      WHERE sku > $1 ORDER BY sku LIMIT $2"
-    ),
-    " ORDER BY found.sku"
-);
+const PAGE: &str = "
+    SELECT page.*, (SELECT pg_current_snapshot()::text) AS snapshot
+      FROM (SELECT) AS one_row LEFT JOIN (
+               SELECT sku, available, reserved, version, xmin AS row_xmin
+                 FROM stock WHERE sku > $1 ORDER BY sku LIMIT $2
+           ) AS page ON true
+     ORDER BY page.sku";
 
 /// Ordered by SKU, as [`StockVersions`] requires.
 const READ: &str = "SELECT sku, available, reserved, version, token_epoch, token_counter
@@ -52,28 +52,26 @@ const LOCK: &str = "SELECT sku, available, reserved, version, token_epoch, token
        FROM stock WHERE sku = ANY($1) ORDER BY sku FOR UPDATE";
 
 /// Finds each row by the primary key. Returns one row, however many are written.
-const SET: &str = concat!(
-    "WITH written AS (UPDATE stock
-        SET available = decided.available, reserved = decided.reserved, version = stock.version + 1
-       FROM unnest($1::text[], $2::bigint[], $3::bigint[]) AS decided (sku, available, reserved)
-      WHERE stock.sku = decided.sku RETURNING 1)
-     SELECT count(*) AS count, ",
-    snapshot_columns!(write),
-    " FROM written"
-);
+const SET: &str = "
+    WITH written AS (
+        UPDATE stock SET available = decided.available, reserved = decided.reserved, version = stock.version + 1
+          FROM unnest($1::text[], $2::bigint[], $3::bigint[]) AS decided (sku, available, reserved)
+         WHERE stock.sku = decided.sku
+    )
+    SELECT pg_current_xact_id()::text::bigint AS xid, pg_current_snapshot()::text AS snapshot";
 
 /// Like [`SET`], but writes only rows that are unchanged since they were read and have no greater fencing token.
-const SET_FENCED: &str = concat!(
-    "WITH written AS (UPDATE stock
-        SET available = decided.available, reserved = decided.reserved, version = stock.version + 1,
-            token_epoch = $5, token_counter = $6
-       FROM unnest($1::text[], $2::bigint[], $3::bigint[], $4::bigint[]) AS decided (sku, available, reserved, version)
-      WHERE stock.sku = decided.sku AND stock.version = decided.version
-        AND (stock.token_epoch, stock.token_counter) <= ($5, $6) RETURNING 1)
-     SELECT count(*) AS count, ",
-    snapshot_columns!(write),
-    " FROM written"
-);
+const SET_FENCED: &str = "
+    WITH written AS (
+        UPDATE stock SET available = decided.available, reserved = decided.reserved, version = stock.version + 1,
+                         token_epoch = $5, token_counter = $6
+          FROM unnest($1::text[], $2::bigint[], $3::bigint[], $4::bigint[])
+               AS decided (sku, available, reserved, version)
+         WHERE stock.sku = decided.sku AND stock.version = decided.version
+           AND (stock.token_epoch, stock.token_counter) <= ($5, $6)
+        RETURNING 1
+    )
+    SELECT count(*), pg_current_xact_id()::text::bigint AS xid, pg_current_snapshot()::text AS snapshot FROM written";
 
 const UPDATE_GUARD: &str = "UPDATE stock_guard SET careful = $1 WHERE careful <> $1";
 

@@ -155,3 +155,11 @@ async fn state(env: &TestEnv) -> Vec<String> {
         UNION ALL SELECT 'reservation ' || r::text FROM reservations r ORDER BY 1";
     sqlx::query_scalar(all).fetch_all(&env.database).await.unwrap()
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_statement_matches_the_schema() {
+    let env = TestEnv::start().await;
+    let count = testkit::sql::prepare_all(&env.database, concat!(env!("CARGO_MANIFEST_DIR"), "/src/store")).await;
+    assert!(count >= 25, "only {count} statements found");
+    env.end().await;
+}

@@ -7,7 +7,7 @@ use std::{
 
 use contracts::{OrderLine, consistency::Committed};
 use coordination::settings::Setting;
-use messaging::{BUCKETS, database::router, insert_outbox_sql, outbox, snapshot_columns};
+use messaging::{BUCKETS, database::router, outbox};
 use service::idempotency::IdempotencyClaim;
 use sqlx::{
     Connection as _, FromRow, PgConnection, Postgres, Row as _,
@@ -22,10 +22,7 @@ use telemetry::{
 };
 use uuid::Uuid;
 
-use super::{
-    Error,
-    read::{OrderRow, order_columns},
-};
+use super::{Error, read::OrderRow};
 use crate::{
     SOURCE,
     domain::{NewOrder, StoredOrder},
@@ -33,33 +30,24 @@ use crate::{
 
 type Statement<'q> = Query<'q, Postgres, PgArguments>;
 
-/// `INSERT` for a batch of orders, whose first parameters are bound by [`bind_orders`]. Can be followed by `WHERE` or
-/// `ON CONFLICT`.
-macro_rules! insert_orders {
-    () => {
-        "INSERT INTO orders (id, customer_id, lines, total_minor, currency, placed_at)
-         SELECT * FROM unnest($1::uuid[], $2::text[], $3::jsonb[], $4::bigint[], $5::text[], $6::timestamptz[])"
-    };
-}
-
 /// Inserts keys, orders and events in one round trip instead of five, because round trips are the main cost of an order
 /// at low rates. Changes nothing and returns null if one of the keys already belongs to an order. Keys are inserted in
 /// sorted order, see [`sorted_claims`].
-const INSERT_ALL: &str = concat!(
-    "WITH existing AS MATERIALIZED (
-         SELECT EXISTS (SELECT FROM idempotency WHERE key = ANY($7)) AS any
-     ), new_keys AS (
-         INSERT INTO idempotency (key, body_hash, order_id)
-         SELECT * FROM unnest($7::text[], $8::bytea[], $9::uuid[]) WHERE NOT (SELECT existing.any FROM existing)
-     ), stored AS (",
-    insert_orders!(),
-    "     WHERE NOT (SELECT existing.any FROM existing)
-     ), outbox_insert AS (",
-    insert_outbox_sql!("$10", "$11", "$12"),
-    "     WHERE NOT (SELECT existing.any FROM existing)
-     )
-     SELECT CASE WHEN existing.any THEN NULL ELSE pg_current_xact_id()::text::bigint END FROM existing"
-);
+const INSERT_ALL: &str = "
+    WITH checks AS MATERIALIZED (
+        SELECT NOT EXISTS (SELECT FROM idempotency WHERE key = ANY($1)) AS all_new
+    ), new_keys AS (
+        INSERT INTO idempotency (key, body_hash, order_id)
+        SELECT * FROM unnest($1::text[], $2::bytea[], $3::uuid[]) WHERE (SELECT all_new FROM checks)
+    ), new_frames AS (
+        INSERT INTO outbox (bucket, message_count, messages)
+        SELECT * FROM unnest($4::smallint[], $5::integer[], $6::bytea[]) WHERE (SELECT all_new FROM checks)
+    ), new_orders AS (
+        INSERT INTO orders (id, customer_id, lines, total_minor, currency, placed_at)
+        SELECT * FROM unnest($7::uuid[], $8::text[], $9::jsonb[], $10::bigint[], $11::text[], $12::timestamptz[])
+         WHERE (SELECT all_new FROM checks)
+    )
+    SELECT CASE WHEN all_new THEN pg_current_xact_id()::text::bigint END AS xid FROM checks";
 
 /// `db.query.summary` of [`INSERT_ALL`].
 const INSERT_ALL_SUMMARY: &str = "INSERT idempotency INSERT orders INSERT outbox";
@@ -70,25 +58,32 @@ const INSERT_CLAIMS: &str = "INSERT INTO idempotency (key, body_hash, order_id)
      ON CONFLICT (key) DO NOTHING RETURNING order_id";
 
 /// For the first attempt, when no order with these ids can exist.
-const INSERT_ORDERS: &str =
-    concat!("WITH stored AS (", insert_orders!(), ") SELECT pg_current_xact_id()::text::bigint");
+const INSERT_ORDERS: &str = "
+    WITH new_orders AS (
+        INSERT INTO orders (id, customer_id, lines, total_minor, currency, placed_at)
+        SELECT * FROM unnest($1::uuid[], $2::text[], $3::jsonb[], $4::bigint[], $5::text[], $6::timestamptz[])
+    )
+    SELECT pg_current_xact_id()::text::bigint AS xid";
 
 /// For retries. An order that already exists was stored by an earlier attempt whose outcome was lost. Checking for that
 /// costs a quarter more, so the first attempt doesn't.
-const INSERT_MISSING_ORDERS: &str = concat!(insert_orders!(), " ON CONFLICT (id) DO NOTHING RETURNING id");
+const INSERT_MISSING_ORDERS: &str = "
+    INSERT INTO orders (id, customer_id, lines, total_minor, currency, placed_at)
+    SELECT * FROM unnest($1::uuid[], $2::text[], $3::jsonb[], $4::bigint[], $5::text[], $6::timestamptz[])
+        ON CONFLICT (id) DO NOTHING RETURNING id";
 
 /// Reads the positions of orders after a retry, whichever attempt stored them. Served by the primary key.
-const SELECT_POSITIONS: &str = concat!("SELECT ", snapshot_columns!(row "orders"), " FROM orders WHERE id = ANY($1)");
+const SELECT_POSITIONS: &str = "
+    SELECT xmin AS row_xmin,
+           pg_current_snapshot()::text AS snapshot, pg_current_xact_id_if_assigned()::text::bigint AS xid
+      FROM orders WHERE id = ANY($1)";
 
 /// Served by both primary keys.
-const SELECT_KEY_OWNERS: &str = concat!(
-    "SELECT ",
-    order_columns!(),
-    ", idempotency.key, idempotency.body_hash, ",
-    snapshot_columns!(row "orders"),
-    "  FROM idempotency JOIN orders ON orders.id = idempotency.order_id
-      WHERE idempotency.key = ANY($1)"
-);
+const SELECT_KEY_OWNERS: &str = "
+    SELECT key, body_hash, row_to_json(orders) AS order_row, orders.xmin AS row_xmin,
+           pg_current_snapshot()::text AS snapshot, pg_current_xact_id_if_assigned()::text::bigint AS xid
+      FROM idempotency JOIN orders ON orders.id = idempotency.order_id
+     WHERE key = ANY($1)";
 
 /// Whether an earlier attempt may have stored the orders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -192,10 +187,10 @@ async fn insert_in_single_statement(
     if claims.windows(2).any(|two| two[0].0.key == two[1].0.key) {
         return Ok(None);
     }
-    let query = bind_claims(bind_orders(sqlx::query(INSERT_ALL), orders), &claims);
-    let query = placed_events(orders.iter().copied()).bind(query).fetch_one(connection);
+    let query = bind_claims(sqlx::query(INSERT_ALL), &claims);
+    let query = bind_orders(placed_events(orders.iter().copied()).bind(query), orders).fetch_one(connection);
     match trace_statement(INSERT_ALL_SUMMARY, trace, query).await {
-        Ok(row) => Ok(row.try_get::<Option<i64>, _>(0)?.map(router::write_position)),
+        Ok(row) => Ok(row.try_get::<Option<i64>, _>("xid")?.map(router::write_position)),
         Err(error) if is_key_conflict(&error) => Ok(None),
         Err(error) => Err(error),
     }
@@ -246,7 +241,7 @@ async fn insert_claims(connection: &mut PgConnection, orders: &[&NewOrder]) -> R
         return Ok(HashSet::new());
     }
     let claimed = bind_claims(sqlx::query(INSERT_CLAIMS), &claims).fetch_all(connection).await?;
-    claimed.iter().map(|row| row.try_get(0)).collect()
+    claimed.iter().map(|row| row.try_get("order_id")).collect()
 }
 
 /// Inserts orders, and the events of those that were not stored yet. Returns the position of all, or 0 if there are
@@ -269,10 +264,10 @@ async fn insert_rows(
     let (position, inserted) = match attempt {
         Attempt::First => {
             let row = rows.first().ok_or(sqlx::Error::RowNotFound)?;
-            (router::write_position(row.try_get(0)?), HashSet::new())
+            (router::write_position(row.try_get("xid")?), HashSet::new())
         }
         Attempt::Retry => {
-            let inserted: HashSet<Uuid> = rows.iter().map(|row| row.try_get(0)).collect::<Result<_, _>>()?;
+            let inserted: HashSet<Uuid> = rows.iter().map(|row| row.try_get("id")).collect::<Result<_, _>>()?;
             (latest_position(&mut *connection, orders).await?, inserted)
         }
     };
@@ -331,7 +326,7 @@ async fn select_key_owners(
     Ok(owners.into_iter().map(|owner| (owner.key.clone(), owner)).collect())
 }
 
-/// Binds the columns of the orders as the next six parameters of a statement.
+/// Binds the columns of the orders as the last parameters of a statement.
 fn bind_orders<'q>(statement: Statement<'q>, orders: &[&NewOrder]) -> Statement<'q> {
     statement
         .bind(orders.iter().map(|order| order.id.as_uuid()).bind_iter())

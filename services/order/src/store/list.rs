@@ -7,16 +7,13 @@ use contracts::{
     consistency::{ReadConsistency, ReadValue},
     order::OrderStatus,
 };
-use messaging::{
-    database::router::{ReadSnapshot, SnapshotResult},
-    snapshot_columns,
-};
+use messaging::database::router::{ReadSnapshot, SnapshotResult};
 use sqlx::{PgPool, Postgres, QueryBuilder};
 use uuid::Uuid;
 
 use super::{
     Error, Store,
-    read::{OrderRow, order_columns, status_code},
+    read::{OrderRow, status_code},
 };
 use crate::domain::StoredOrder;
 
@@ -128,12 +125,11 @@ async fn window(
     end: Option<Uuid>,
     max: usize,
 ) -> Result<SnapshotResult<Vec<OrderRow>>, sqlx::Error> {
-    let mut query = QueryBuilder::new(concat!(
-        snapshot_columns!(open),
-        "SELECT ",
-        order_columns!(),
-        ", orders.xmin AS row_xmin FROM orders"
-    ));
+    let mut query = QueryBuilder::new(
+        "SELECT page.*, (SELECT pg_current_snapshot()::text) AS snapshot
+           FROM (SELECT) AS one_row
+           LEFT JOIN (SELECT id, row_to_json(orders) AS order_row, xmin AS row_xmin FROM orders",
+    );
     push_index_conditions(&mut query, filter, lower_bound);
     if let Some(end) = end {
         query.push(" AND id <= ").push_bind(end);
@@ -146,7 +142,7 @@ async fn window(
     }
     query.push(" ORDER BY id LIMIT ").push_bind(max as i64);
     // The join does not guarantee the order of the inner query.
-    query.push(concat!(snapshot_columns!(close), " ORDER BY found.id"));
+    query.push(") AS page ON true ORDER BY page.id");
     SnapshotResult::from_rows(&query.build().fetch_all(server).await?)
 }
 

@@ -2,44 +2,28 @@
 
 use cache::{Change, Key, Kind, Stamp};
 use contracts::{
-    CustomerId, Money, OrderId, Timestamp,
+    Currency, CustomerId, Money, OrderId, OrderLine, Timestamp,
     consistency::{Committed, ReadConsistency, ReadValue},
     order::{Order, OrderStatus, RejectionReason},
 };
-use messaging::{
-    database::router::{self, SnapshotResult, WritePosition},
-    snapshot_columns,
-};
+use messaging::database::router::{self, SnapshotResult, WritePosition};
 use sqlx::{FromRow, PgPool, Row as _, postgres::PgRow, types::Json};
 use telemetry::context::TraceContext;
-use time::OffsetDateTime;
 use uuid::Uuid;
 
 use super::{Error, Store};
 use crate::domain::{Decision, OrderTimes, StoredOrder};
 
-/// Columns read by [`OrderRow`], in its order.
-macro_rules! order_columns {
-    () => {
-        "orders.id, orders.status, orders.customer_id, orders.lines, orders.total_minor, orders.currency, \
-         orders.placed_at, orders.published_at, orders.received_at, orders.reserved_at, orders.decided_at, \
-         orders.cancelled_at, orders.released_at, orders.rejection"
-    };
-}
-pub(super) use order_columns;
+/// Served by the primary key.
+pub(super) const SELECT_ORDER: &str = "
+    SELECT row_to_json(orders) AS order_row, orders.xmin AS row_xmin, pg_current_snapshot()::text AS snapshot
+      FROM (SELECT) AS one_row LEFT JOIN orders ON id = $1";
 
 /// Served by the primary key.
-pub(super) const SELECT_ORDER: &str =
-    snapshot_columns!("SELECT ", order_columns!(), ", orders.xmin AS row_xmin FROM orders WHERE id = $1");
-
-/// Served by the primary key.
-const SELECT_DECIDED: &str = concat!(
-    "SELECT ",
-    order_columns!(),
-    ", ",
-    snapshot_columns!(row "orders"),
-    " FROM orders WHERE id = ANY($1) AND status <> 0"
-);
+const SELECT_DECIDED: &str = "
+    SELECT row_to_json(orders) AS order_row, xmin AS row_xmin,
+           pg_current_snapshot()::text AS snapshot, pg_current_xact_id_if_assigned()::text::bigint AS xid
+      FROM orders WHERE id = ANY($1) AND status <> 0";
 
 impl Store {
     /// Returns the order, from the cache if the requested consistency allows it, or `None`. Cache spans are children of
@@ -98,30 +82,47 @@ fn to_order(value: ReadValue<Option<StoredOrder>>) -> ReadValue<Option<Order>> {
     value.map(|order| order.map(StoredOrder::into_order))
 }
 
-/// A row that begins with [`order_columns`].
+/// An order, decoded from `row_to_json(orders) AS order_row`. Statements then need no list of columns, and unlike with
+/// `orders.*`, those that running instances have prepared stay valid when a migration adds a column.
 pub(super) struct OrderRow(pub(super) StoredOrder);
+
+#[derive(serde::Deserialize)]
+struct OrderColumns {
+    id: OrderId,
+    status: i16,
+    customer_id: Option<CustomerId>,
+    lines: Vec<OrderLine>,
+    total_minor: i64,
+    currency: Currency,
+    placed_at: Timestamp,
+    published_at: Option<Timestamp>,
+    received_at: Option<Timestamp>,
+    reserved_at: Option<Timestamp>,
+    decided_at: Option<Timestamp>,
+    cancelled_at: Option<Timestamp>,
+    released_at: Option<Timestamp>,
+    rejection: Option<RejectionReason>,
+}
 
 impl<'r> FromRow<'r, PgRow> for OrderRow {
     fn from_row(row: &'r PgRow) -> Result<Self, sqlx::Error> {
-        let at = |index: usize| row.try_get::<Option<OffsetDateTime>, _>(index).map(|at| at.map(Timestamp::from));
-        let customer_id = row.try_get::<Option<&str>, _>(2)?.map(CustomerId::try_from).transpose();
-        let currency = row.try_get::<&str, _>(5)?.parse();
+        let Json(columns): Json<OrderColumns> = row.try_get("order_row")?;
         Ok(Self(StoredOrder {
-            id: OrderId::from(row.try_get::<Uuid, _>(0)?),
-            status: status_from_code(row.try_get(1)?)?,
-            customer_id: customer_id.map_err(decode)?,
-            lines: row.try_get::<Json<_>, _>(3)?.0,
-            total: Money { minor: row.try_get(4)?, currency: currency.map_err(decode)? },
+            id: columns.id,
+            status: status_from_code(columns.status)?,
+            customer_id: columns.customer_id,
+            lines: columns.lines,
+            total: Money { minor: columns.total_minor, currency: columns.currency },
             times: OrderTimes {
-                placed_at: row.try_get::<OffsetDateTime, _>(6)?.into(),
-                published_at: at(7)?,
-                received_at: at(8)?,
-                reserved_at: at(9)?,
-                decided_at: at(10)?,
-                cancelled_at: at(11)?,
-                released_at: at(12)?,
+                placed_at: columns.placed_at,
+                published_at: columns.published_at,
+                received_at: columns.received_at,
+                reserved_at: columns.reserved_at,
+                decided_at: columns.decided_at,
+                cancelled_at: columns.cancelled_at,
+                released_at: columns.released_at,
             },
-            rejection: row.try_get::<Option<Json<RejectionReason>>, _>(13)?.map(|json| json.0),
+            rejection: columns.rejection,
         }))
     }
 }
@@ -146,11 +147,7 @@ pub(super) fn status_from_code(code: i16) -> Result<OrderStatus, sqlx::Error> {
     OrderStatus::ALL
         .into_iter()
         .find(|&status| status_code(status) == code)
-        .ok_or_else(|| decode(InvalidStatusCode(code)))
-}
-
-fn decode(error: impl std::error::Error + Send + Sync + 'static) -> sqlx::Error {
-    sqlx::Error::Decode(Box::new(error))
+        .ok_or_else(|| sqlx::Error::Decode(Box::new(InvalidStatusCode(code))))
 }
 
 /// Cache entries for orders, by id.
@@ -207,7 +204,7 @@ pub(super) fn status_changed(
 
 #[cfg(test)]
 mod tests {
-    use contracts::{Currency, OrderLine, Quantity, Shortage};
+    use contracts::{Quantity, Shortage};
 
     use super::*;
 

@@ -11,7 +11,7 @@ use contracts::{
 use messaging::{
     BUCKETS, InvalidMessage, Message,
     consumer::{BatchMessage, HandleError, MessageBatch, Received},
-    crash, database, inbox, inbox_sql, insert_outbox_sql, outbox,
+    crash, database, inbox, outbox,
 };
 use sqlx::{Connection as _, PgConnection, Row as _};
 use telemetry::{
@@ -23,8 +23,8 @@ use uuid::Uuid;
 
 use super::{
     Store,
-    read::{self, CachedOrder, order_columns},
-    transitions::{self, UpdatedOrder, updated_columns},
+    read::{self, CachedOrder},
+    transitions::{self, UpdatedOrder},
 };
 use crate::{
     SOURCE,
@@ -42,42 +42,40 @@ const NOT_PENDING: i32 = 2;
 /// trips are the main cost of an order at low rates. Changes nothing unless all inbox offsets are at the start of the
 /// batch and all orders still wait for this decision, because the events are written on that assumption. Served by the
 /// primary keys.
-macro_rules! apply_decisions {
-    ($($returned:expr),+) => {
-        concat!(
-            "WITH ",
-            inbox_sql!(lock),
-            ", event AS (
-                SELECT * FROM unnest($5::uuid[], $6::smallint[], $7::timestamptz[], $8::timestamptz[],
-                                     $9::timestamptz[], $10::jsonb[])
-                  WITH ORDINALITY AS event (id, status, published_at, received_at, reserved_at, rejection, ordinal)
-            ), pending AS (
-                SELECT event.* FROM orders JOIN event USING (id)
-                 WHERE orders.status = 0 AND orders.reserved_at IS NULL ORDER BY event.id FOR UPDATE OF orders
-            ), checks AS MATERIALIZED (
-                SELECT CASE WHEN (SELECT count(*) FROM positions) < cardinality($1) THEN 1
-                            WHEN (SELECT count(*) FROM pending) < cardinality($5) THEN 2
-                            ELSE 0 END AS error
-            ), advanced AS (",
-            inbox_sql!(advance),
-            "     AND (SELECT checks.error FROM checks) = 0
-            ), updated AS (
-                UPDATE orders SET status = event.status, decided_at = $11, published_at = event.published_at,
-                       received_at = event.received_at, reserved_at = event.reserved_at, rejection = event.rejection
-                  FROM pending AS event WHERE orders.id = event.id AND (SELECT checks.error FROM checks) = 0
-                RETURNING ",
-            $($returned,)+
-            "), outbox_insert AS (",
-            insert_outbox_sql!("$12", "$13", "$14"),
-            "     WHERE (SELECT checks.error FROM checks) = 0
-            )
-            SELECT updated.*, checks.error FROM checks LEFT JOIN updated ON true"
-        )
-    };
-}
-
-const APPLY_DECISIONS: &str = apply_decisions!(updated_columns!());
-const APPLY_DECISIONS_AND_READ: &str = apply_decisions!(order_columns!(), ", ", updated_columns!());
+const APPLY_DECISIONS: &str = "
+    WITH positions AS (
+        SELECT topic, partition, batch.next_offset
+          FROM unnest($1::text[], $2::integer[], $3::bigint[], $4::bigint[])
+               AS batch (topic, partition, next_offset, first_offset)
+          JOIN inbox_position AS stored USING (topic, partition)
+         WHERE stored.next_offset <= batch.first_offset
+         ORDER BY topic, partition FOR UPDATE OF stored
+    ), pending AS (
+        SELECT event.*
+          FROM unnest($5::uuid[], $6::smallint[], $7::timestamptz[], $8::timestamptz[], $9::timestamptz[], $10::jsonb[])
+               WITH ORDINALITY AS event (id, status, published_at, received_at, reserved_at, rejection, ordinal)
+          JOIN orders USING (id)
+         WHERE orders.status = 0 AND orders.reserved_at IS NULL
+         ORDER BY event.id FOR UPDATE OF orders
+    ), checks AS MATERIALIZED (
+        SELECT CASE WHEN (SELECT count(*) FROM positions) < cardinality($1) THEN 1
+                    WHEN (SELECT count(*) FROM pending) < cardinality($5) THEN 2
+                    ELSE 0 END AS error
+    ), advanced AS (
+        UPDATE inbox_position AS stored SET next_offset = positions.next_offset FROM positions
+         WHERE (stored.topic, stored.partition) = (positions.topic, positions.partition)
+           AND (SELECT error FROM checks) = 0
+    ), updated AS (
+        UPDATE orders SET status = event.status, decided_at = $11, published_at = event.published_at,
+                          received_at = event.received_at, reserved_at = event.reserved_at, rejection = event.rejection
+          FROM pending AS event WHERE orders.id = event.id AND (SELECT error FROM checks) = 0
+        RETURNING event.ordinal, orders.status, orders.placed_at, CASE WHEN $15 THEN row_to_json(orders) END AS order_row,
+                  pg_current_xact_id()::text::bigint AS xid, pg_current_snapshot()::text AS snapshot
+    ), new_frames AS (
+        INSERT INTO outbox (bucket, message_count, messages)
+        SELECT * FROM unnest($12::smallint[], $13::integer[], $14::bytea[]) WHERE (SELECT error FROM checks) = 0
+    )
+    SELECT updated.*, error FROM checks LEFT JOIN updated ON true";
 
 /// `db.query.summary` of the statement.
 const QUERY_SUMMARY: &str = "UPDATE inbox_position UPDATE orders INSERT outbox";
@@ -195,14 +193,11 @@ async fn apply_in_single_statement(
     for decision in decisions.iter().filter(|decision| decision.event.status() == OrderStatus::Confirmed) {
         push_confirmed(&mut confirmed, decision, context.now);
     }
-    let statement = inbox::bind_offset_ranges(
-        sqlx::query(if context.read_back { APPLY_DECISIONS_AND_READ } else { APPLY_DECISIONS }),
-        context.batch.offset_ranges(),
-    );
+    let statement = inbox::bind_offset_ranges(sqlx::query(APPLY_DECISIONS), context.batch.offset_ranges());
     let statement =
         transitions::bind_decisions(statement, || decisions.iter().map(|decision| &decision.event), context.now);
     crash::point("consumer.before-commit");
-    let query = confirmed.bind(statement).fetch_all(connection);
+    let query = confirmed.bind(statement).bind(context.read_back).fetch_all(connection);
     let rows = trace_statement(QUERY_SUMMARY, context.batch.trace_context(), query).await?;
     match rows.first().ok_or(sqlx::Error::RowNotFound)?.try_get("error")? {
         SUPERSEDED => return Err(HandleError::Superseded),

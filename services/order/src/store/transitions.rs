@@ -12,7 +12,7 @@ use contracts::{
 use messaging::{
     BUCKETS,
     database::router::{SnapshotResult, WritePosition},
-    outbox, snapshot_columns,
+    outbox,
 };
 use sqlx::{
     Connection as _, FromRow as _, PgConnection, Postgres, Row as _,
@@ -30,83 +30,56 @@ use uuid::Uuid;
 
 use super::{
     Error, Store,
-    read::{self, OrderRow, SELECT_ORDER, order_columns, status_code, status_from_code},
+    read::{self, OrderRow, SELECT_ORDER, status_code, status_from_code},
 };
 use crate::{
     SOURCE,
     domain::{CancelOutcome, StockDecision, StoredOrder},
 };
 
-/// Columns read by [`UpdatedOrder`]. If the whole order is read, its columns come first.
-macro_rules! updated_columns {
-    () => {
-        concat!("event.ordinal, orders.status, orders.placed_at, ", messaging::snapshot_columns!(write))
-    };
-}
-pub(super) use updated_columns;
-
 /// A PENDING order gets the status that inventory decided on. An order that its customer has cancelled keeps its
 /// status, and only gets the times and the reason for its timeline.
-macro_rules! apply_decisions {
-    ($($returned:expr),+) => {
-        concat!(
-            "UPDATE orders
-        SET status = CASE orders.status WHEN 0 THEN event.status ELSE orders.status END,
-            decided_at = CASE orders.status WHEN 0 THEN $7 ELSE orders.decided_at END,
-            published_at = event.published_at, received_at = event.received_at, reserved_at = event.reserved_at,
-            rejection = event.rejection
-       FROM unnest($1::uuid[], $2::smallint[], $3::timestamptz[], $4::timestamptz[], $5::timestamptz[], $6::jsonb[])
-            WITH ORDINALITY AS event (id, status, published_at, received_at, reserved_at, rejection, ordinal)
-      WHERE orders.id = event.id AND orders.status IN (0, 3) AND orders.reserved_at IS NULL
-     RETURNING ",
-            $($returned),+
-        )
-    };
-}
-
-const APPLY_DECISIONS: &str = apply_decisions!(updated_columns!());
-const APPLY_DECISIONS_AND_READ: &str = apply_decisions!(order_columns!(), ", ", updated_columns!());
+const APPLY_DECISIONS: &str = "
+    UPDATE orders
+       SET status = CASE orders.status WHEN 0 THEN event.status ELSE orders.status END,
+           decided_at = CASE orders.status WHEN 0 THEN $7 ELSE orders.decided_at END,
+           published_at = event.published_at, received_at = event.received_at, reserved_at = event.reserved_at,
+           rejection = event.rejection
+      FROM unnest($1::uuid[], $2::smallint[], $3::timestamptz[], $4::timestamptz[], $5::timestamptz[], $6::jsonb[])
+           WITH ORDINALITY AS event (id, status, published_at, received_at, reserved_at, rejection, ordinal)
+     WHERE orders.id = event.id AND orders.status IN (0, 3) AND orders.reserved_at IS NULL
+    RETURNING event.ordinal, orders.status, orders.placed_at, CASE WHEN $8 THEN row_to_json(orders) END AS order_row,
+              pg_current_xact_id()::text::bigint AS xid, pg_current_snapshot()::text AS snapshot";
 
 /// An order needs its reservation: without it, a PENDING order becomes REJECTED and a CONFIRMED one CANCELLED.
-macro_rules! expire_orders {
-    ($($returned:expr),+) => {
-        concat!(
-            "UPDATE orders
-        SET status = CASE orders.status WHEN 0 THEN 2 ELSE 3 END,
-            decided_at = CASE orders.status WHEN 0 THEN $2 ELSE orders.decided_at END,
-            cancelled_at = CASE orders.status WHEN 1 THEN $2 ELSE orders.cancelled_at END,
-            rejection = $3
-       FROM unnest($1::uuid[]) WITH ORDINALITY AS event (id, ordinal)
-      WHERE orders.id = event.id AND orders.status IN (0, 1)
-     RETURNING ",
-            $($returned),+
-        )
-    };
-}
+const EXPIRE_ORDERS: &str = "
+    UPDATE orders
+       SET status = CASE orders.status WHEN 0 THEN 2 ELSE 3 END,
+           decided_at = CASE orders.status WHEN 0 THEN $2 ELSE orders.decided_at END,
+           cancelled_at = CASE orders.status WHEN 1 THEN $2 ELSE orders.cancelled_at END,
+           rejection = $3
+      FROM unnest($1::uuid[]) WITH ORDINALITY AS event (id, ordinal)
+     WHERE orders.id = event.id AND orders.status IN (0, 1)
+    RETURNING event.ordinal, orders.status, orders.placed_at, CASE WHEN $4 THEN row_to_json(orders) END AS order_row,
+              pg_current_xact_id()::text::bigint AS xid, pg_current_snapshot()::text AS snapshot";
 
-const EXPIRE_ORDERS: &str = expire_orders!(updated_columns!());
-const EXPIRE_ORDERS_AND_READ: &str = expire_orders!(order_columns!(), ", ", updated_columns!());
-
-const RECORD_RELEASES: &str = concat!(
-    "UPDATE orders SET released_at = event.released_at
-       FROM unnest($1::uuid[], $2::timestamptz[]) WITH ORDINALITY AS event (id, released_at, ordinal)
-      WHERE orders.id = event.id AND orders.released_at IS NULL
-     RETURNING ",
-    updated_columns!()
-);
+const RECORD_RELEASES: &str = "
+    UPDATE orders SET released_at = event.released_at
+      FROM unnest($1::uuid[], $2::timestamptz[]) WITH ORDINALITY AS event (id, released_at, ordinal)
+     WHERE orders.id = event.id AND orders.released_at IS NULL
+    RETURNING event.ordinal, orders.status, orders.placed_at,
+              pg_current_xact_id()::text::bigint AS xid, pg_current_snapshot()::text AS snapshot";
 
 const SELECT_EXISTING: &str = "SELECT id FROM orders WHERE id = ANY($1)";
 
 /// Served by the primary key.
-const SELECT_FOR_UPDATE: &str = concat!("SELECT ", order_columns!(), " FROM orders WHERE id = $1 FOR UPDATE");
+const SELECT_FOR_UPDATE: &str = "SELECT row_to_json(orders) AS order_row FROM orders WHERE id = $1 FOR UPDATE";
 
 /// Served by the primary key.
-const UPDATE_CANCELLED: &str = concat!(
-    "UPDATE orders SET status = 3, cancelled_at = $2 WHERE id = $1 RETURNING ",
-    order_columns!(),
-    ", ",
-    snapshot_columns!(write)
-);
+const UPDATE_CANCELLED: &str = "
+    UPDATE orders SET status = 3, cancelled_at = $2 WHERE id = $1
+    RETURNING row_to_json(orders) AS order_row,
+              pg_current_xact_id()::text::bigint AS xid, pg_current_snapshot()::text AS snapshot";
 
 /// An order changed by a statement, with the index of its event.
 #[derive(Debug, Clone)]
@@ -129,8 +102,7 @@ pub(super) async fn apply_decisions<'a, I: ExactSizeIterator<Item = &'a StockDec
     if decisions().len() == 0 {
         return Ok(Vec::new());
     }
-    let query =
-        bind_decisions(sqlx::query(if read_back { APPLY_DECISIONS_AND_READ } else { APPLY_DECISIONS }), decisions, now);
+    let query = bind_decisions(sqlx::query(APPLY_DECISIONS), decisions, now).bind(read_back);
     query.fetch_all(connection).await?.iter().map(|row| read_updated(row, read_back)).collect()
 }
 
@@ -159,10 +131,11 @@ pub(super) async fn expire_orders<I: ExactSizeIterator<Item = OrderId>>(
     if ids().len() == 0 {
         return Ok(Vec::new());
     }
-    let query = sqlx::query(if read_back { EXPIRE_ORDERS_AND_READ } else { EXPIRE_ORDERS })
+    let query = sqlx::query(EXPIRE_ORDERS)
         .bind(ids().map(|id| id.as_uuid()).bind_iter())
         .bind(now.to_offset_date_time())
-        .bind(Json(RejectionReason::ReservationExpired));
+        .bind(Json(RejectionReason::ReservationExpired))
+        .bind(read_back);
     query.fetch_all(connection).await?.iter().map(|row| read_updated(row, read_back)).collect()
 }
 
@@ -186,7 +159,7 @@ pub(super) async fn existing_ids(connection: &mut PgConnection, ids: &[Uuid]) ->
     Ok(existing.into_iter().collect())
 }
 
-/// Decodes a row of [`updated_columns`], which follow the columns of the order if it is read back.
+/// Decodes the row that an update returns. It has the whole order only if that is read back.
 pub(super) fn read_updated(row: &PgRow, read_back: bool) -> Result<UpdatedOrder, sqlx::Error> {
     let ordinal: i64 = row.try_get("ordinal")?;
     let order = if read_back { Some(OrderRow::from_row(row)?.0) } else { None };

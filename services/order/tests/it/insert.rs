@@ -133,3 +133,11 @@ impl AsRef<NewOrder> for PendingOrder {
         &self.0
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_statement_matches_the_schema() {
+    let env = TestEnv::new().await;
+    store(&env).await;
+    let count = testkit::sql::prepare_all(&env.database, concat!(env!("CARGO_MANIFEST_DIR"), "/src/store")).await;
+    assert!(count >= 15, "only {count} statements found");
+}

@@ -1,46 +1,21 @@
 //! Snapshots of query results, and the positions of writes.
+//!
+//! Statements return these columns beside their own. Computing the positions in SQL instead makes a read a third slower.
+//!
+//! | column | expression | decoded by |
+//! |---|---|---|
+//! | `snapshot` | `pg_current_snapshot()::text` | all |
+//! | `row_xmin` | `xmin` of the table | [`SnapshotResult`], [`row_position`] |
+//! | `xid` | `pg_current_xact_id()::text::bigint` | [`WritePosition`] |
+//! | `xid` | `pg_current_xact_id_if_assigned()::text::bigint` | [`row_position`] |
+//!
+//! An empty result has a snapshot too. Queries for a [`SnapshotResult`] therefore use `(SELECT) AS one_row LEFT JOIN`,
+//! which returns one row without `row_xmin` if nothing is found.
 
 use sqlx::{FromRow, Row as _, postgres::PgRow};
 
 /// Number of 32-bit transaction IDs.
 const XID_WRAPAROUND: u64 = 1 << 32;
-
-/// A `SELECT` with the columns that its `ReadSnapshot` is decoded from.
-///
-/// The macro adds PostgreSQL's snapshot to each row of the inner `SELECT`, which must include `table.xmin AS row_xmin`.
-/// If it finds nothing, there is one row without `row_xmin`. This costs next to nothing for a single row; computing the
-/// positions in SQL made such a statement a third slower.
-///
-/// - `snapshot_columns!(open)` and `snapshot_columns!(close)`: the SQL before and after a `SELECT` that is built at run
-///   time.
-/// - `snapshot_columns!(write)`: columns for `WritePosition`, in a statement that writes.
-/// - `snapshot_columns!(row "table")`: columns for `row_position`, in a plain `SELECT` from this table.
-#[macro_export]
-macro_rules! snapshot_columns {
-    // A transaction sees its own rows, although its ID can be past the end of its snapshot.
-    (row $table:literal) => {
-        concat!(
-            $table,
-            ".xmin AS row_xmin, greatest(pg_snapshot_xmax(pg_current_snapshot())::text::bigint,
-                 pg_current_xact_id_if_assigned()::text::bigint + 1) AS snapshot_xmax"
-        )
-    };
-    (write) => {
-        "pg_current_xact_id()::text::bigint AS xid,
-             pg_snapshot_xmin(pg_current_snapshot())::text::bigint AS snapshot_xmin"
-    };
-    // `OFFSET 0` makes PostgreSQL compute the snapshot once instead of once per row.
-    (open) => {
-        "SELECT found.*, snapshots.snapshot FROM (SELECT pg_current_snapshot()::text AS snapshot OFFSET 0) AS snapshots
-         LEFT JOIN LATERAL ("
-    };
-    (close) => {
-        ") AS found ON true"
-    };
-    ($($select:expr),+ $(,)?) => {
-        concat!($crate::snapshot_columns!(open), $($select,)+ $crate::snapshot_columns!(close))
-    };
-}
 
 /// The snapshot position of a result and the position of its newest write.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,24 +50,26 @@ pub struct WritePosition {
 }
 
 impl WritePosition {
-    /// Decodes the columns of `snapshot_columns!(write)`.
+    /// Decodes the columns `xid` and `snapshot`.
     ///
     /// # Errors
     /// Returns an error if a column is missing.
     pub fn from_row(row: &PgRow) -> Result<Self, sqlx::Error> {
-        let snapshot_xmin: i64 = row.try_get("snapshot_xmin")?;
-        Ok(Self { position: write_position(row.try_get("xid")?), snapshot_position: snapshot_xmin.cast_unsigned() })
+        let (snapshot_position, _) = parse_snapshot(row.try_get("snapshot")?)?;
+        Ok(Self { position: write_position(row.try_get("xid")?), snapshot_position })
     }
 }
 
-/// Returns the position of the write that produced a row, from the columns of `snapshot_columns!(row "table")`.
+/// Returns the position of the write that produced a row, from the columns `row_xmin`, `snapshot` and `xid`.
 ///
 /// # Errors
 /// Returns an error if a column is missing.
 pub fn row_position(row: &PgRow) -> Result<u64, sqlx::Error> {
-    let (xmin, snapshot_xmax) =
-        (row_xmin(row)?.ok_or(sqlx::Error::RowNotFound)?, row.try_get::<i64, _>("snapshot_xmax")?);
-    Ok(full_transaction_id(xmin, snapshot_xmax.cast_unsigned()) + 1)
+    let xmin = row_xmin(row)?.ok_or(sqlx::Error::RowNotFound)?;
+    let (_, snapshot_xmax) = parse_snapshot(row.try_get("snapshot")?)?;
+    // A transaction sees its own rows, although its ID can be past the end of its snapshot.
+    let own_position = row.try_get::<Option<i64>, _>("xid")?.map_or(0, write_position);
+    Ok(full_transaction_id(xmin, snapshot_xmax.max(own_position)) + 1)
 }
 
 /// Returns the 32-bit `xmin` of a row. sqlx has no type for it; it is sent as a four-byte integer.
@@ -127,7 +104,7 @@ impl ReadSnapshot {
 }
 
 impl<R: for<'r> FromRow<'r, PgRow>> SnapshotResult<Vec<R>> {
-    /// Decodes all rows of a `snapshot_columns!` query.
+    /// Decodes all rows of a query with the columns `snapshot` and `row_xmin`.
     ///
     /// # Errors
     /// Returns an error if a row can't be decoded.
@@ -146,7 +123,7 @@ impl<R: for<'r> FromRow<'r, PgRow>> SnapshotResult<Vec<R>> {
 }
 
 impl<R: for<'r> FromRow<'r, PgRow>> SnapshotResult<Option<R>> {
-    /// Decodes the only row of a `snapshot_columns!` query.
+    /// Decodes the only row of a query with the columns `snapshot` and `row_xmin`.
     ///
     /// # Errors
     /// Returns an error if the row can't be decoded.

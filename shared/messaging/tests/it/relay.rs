@@ -99,3 +99,10 @@ async fn running_relays_share_the_buckets_and_take_over_those_of_a_stopped_one()
     second.shutdown().await;
     wait_until("all buckets to be released", async || owned_buckets(&env.pool).await.is_empty()).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_statement_matches_the_schema() {
+    let env = TestEnv::new().await;
+    let count = testkit::sql::prepare_all(&env.pool, concat!(env!("CARGO_MANIFEST_DIR"), "/src")).await;
+    assert!(count >= 10, "only {count} statements found");
+}

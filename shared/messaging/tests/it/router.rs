@@ -9,18 +9,17 @@ use std::{
 use contracts::consistency::{Level, ReadConsistency};
 use futures::future;
 use local::servers::{Config, Server, Servers};
-use messaging::{
-    database::{
-        self, DatabaseUrl, ReplicaRouter,
-        router::{ReadSnapshot, SnapshotResult},
-    },
-    snapshot_columns,
+use messaging::database::{
+    self, DatabaseUrl, ReplicaRouter,
+    router::{ReadSnapshot, SnapshotResult},
 };
 use rand::Rng as _;
 use sqlx::PgPool;
 
 /// Each row holds the position of the transaction that wrote it.
-const SELECT_ALL: &str = snapshot_columns!("SELECT position, xmin AS row_xmin FROM written");
+const SELECT_ALL: &str = "
+    SELECT position, written.xmin AS row_xmin, pg_current_snapshot()::text AS snapshot
+      FROM (SELECT) AS one_row LEFT JOIN written ON true";
 
 /// The rows of a result, and its snapshot.
 type Observation = (BTreeSet<i64>, ReadSnapshot);

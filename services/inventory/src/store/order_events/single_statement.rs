@@ -4,7 +4,7 @@ use contracts::Timestamp;
 use messaging::{
     crash,
     database::{self, router::WritePosition},
-    inbox, inbox_sql, insert_outbox_sql, snapshot_columns,
+    inbox,
 };
 use sqlx::{Row as _, postgres::PgBindIterExt};
 use telemetry::spans::trace_statement;
@@ -30,58 +30,48 @@ const ALREADY_RESERVED: i32 = 3;
 /// fencing tokens only), and none of the placed orders has a reservation.
 ///
 /// Rows are locked in the order of the conditions: offsets, SKUs, order ids. Primary keys serve all lookups.
-macro_rules! apply_order_events {
-    (stock_rows: $stock_rows:literal, token: $token:literal) => {
-        concat!(
-            "WITH ",
-            inbox_sql!(lock),
-            ", decided AS (
-                SELECT * FROM unnest($5::text[], $6::bigint[], $7::bigint[], $8::bigint[])
-                           AS decided (sku, available, reserved, version)
-            ), stock_rows AS (",
-            $stock_rows,
-            "), checks AS MATERIALIZED (
-                SELECT CASE WHEN (SELECT count(*) FROM positions) < cardinality($1) THEN 1
-                            WHEN (SELECT count(*) FROM stock_rows) < cardinality($5) THEN 2
-                            WHEN EXISTS (SELECT FROM reservations WHERE order_id = ANY($9)) THEN 3
-                            ELSE 0 END AS error
-            ), advanced AS (",
-            inbox_sql!(advance),
-            "     AND (SELECT checks.error FROM checks) = 0
-            ), updated_stock AS (
-                UPDATE stock
-                   SET available = stock_rows.available, reserved = stock_rows.reserved, version = stock.version + 1",
-            $token,
-            "     FROM stock_rows WHERE stock.sku = stock_rows.sku AND (SELECT checks.error FROM checks) = 0
-            ), new_reservations AS (
-                INSERT INTO reservations (order_id, status, lines, lacking, released_at, trace, decided_at, direct)
-                SELECT new_reservations.*, $15, false
-                  FROM unnest($9::uuid[], $10::smallint[], $11::jsonb[], $12::jsonb[], $13::timestamptz[], $14::text[])
-                    AS new_reservations
-                 WHERE (SELECT checks.error FROM checks) = 0
-            ), confirmed AS (
-                UPDATE reservations SET status = 1
-                 WHERE order_id = ANY($16) AND status = 0 AND NOT direct AND (SELECT checks.error FROM checks) = 0
-            ), outbox_insert AS (",
-            insert_outbox_sql!("$17", "$18", "$19"),
-            "     WHERE (SELECT checks.error FROM checks) = 0
-            )
-            SELECT checks.error, ",
-            snapshot_columns!(write),
-            " FROM checks"
-        )
-    };
-}
-
-const APPLY: &str = apply_order_events!(stock_rows: "SELECT * FROM decided", token: "");
-
-const APPLY_FENCED: &str = apply_order_events!(
-    stock_rows: "
-        SELECT decided.* FROM stock JOIN decided USING (sku)
-         WHERE stock.version = decided.version AND (stock.token_epoch, stock.token_counter) <= ($20, $21)
-         ORDER BY decided.sku FOR UPDATE OF stock",
-    token: ", token_epoch = $20, token_counter = $21"
-);
+const APPLY: &str = "
+    WITH positions AS (
+        SELECT topic, partition, batch.next_offset
+          FROM unnest($1::text[], $2::integer[], $3::bigint[], $4::bigint[])
+               AS batch (topic, partition, next_offset, first_offset)
+          JOIN inbox_position AS stored USING (topic, partition)
+         WHERE stored.next_offset <= batch.first_offset
+         ORDER BY topic, partition FOR UPDATE OF stored
+    ), stock_rows AS (
+        SELECT decided.*
+          FROM unnest($5::text[], $6::bigint[], $7::bigint[], $8::bigint[])
+               AS decided (sku, available, reserved, version)
+          JOIN stock USING (sku)
+         WHERE $20::bigint IS NULL -- no fencing token
+            OR stock.version = decided.version AND (stock.token_epoch, stock.token_counter) <= ($20, $21)
+         ORDER BY decided.sku FOR UPDATE OF stock
+    ), checks AS MATERIALIZED (
+        SELECT CASE WHEN (SELECT count(*) FROM positions) < cardinality($1) THEN 1
+                    WHEN (SELECT count(*) FROM stock_rows) < cardinality($5) THEN 2
+                    WHEN EXISTS (SELECT FROM reservations WHERE order_id = ANY($9)) THEN 3
+                    ELSE 0 END AS error
+    ), advanced AS (
+        UPDATE inbox_position AS stored SET next_offset = positions.next_offset FROM positions
+         WHERE (stored.topic, stored.partition) = (positions.topic, positions.partition)
+           AND (SELECT error FROM checks) = 0
+    ), updated_stock AS (
+        UPDATE stock SET available = stock_rows.available, reserved = stock_rows.reserved, version = stock.version + 1,
+                         token_epoch = coalesce($20, token_epoch), token_counter = coalesce($21, token_counter)
+          FROM stock_rows WHERE stock.sku = stock_rows.sku AND (SELECT error FROM checks) = 0
+    ), new_reservations AS (
+        INSERT INTO reservations (order_id, status, lines, lacking, released_at, trace, decided_at, direct)
+        SELECT *, $15, false
+          FROM unnest($9::uuid[], $10::smallint[], $11::jsonb[], $12::jsonb[], $13::timestamptz[], $14::text[])
+         WHERE (SELECT error FROM checks) = 0
+    ), confirmed AS (
+        UPDATE reservations SET status = 1
+         WHERE order_id = ANY($16) AND status = 0 AND NOT direct AND (SELECT error FROM checks) = 0
+    ), new_frames AS (
+        INSERT INTO outbox (bucket, message_count, messages)
+        SELECT * FROM unnest($17::smallint[], $18::integer[], $19::bytea[]) WHERE (SELECT error FROM checks) = 0
+    )
+    SELECT error, pg_current_xact_id()::text::bigint AS xid, pg_current_snapshot()::text AS snapshot FROM checks";
 
 /// `db.query.summary` of the statement.
 const QUERY_SUMMARY: &str = "UPDATE inbox_position UPDATE stock INSERT reservations UPDATE reservations INSERT outbox";
@@ -122,19 +112,17 @@ impl Store {
         let decision = decide(batch.events.iter().map(|received| &received.event), &state);
         let (changes, new) = (&decision.stock, &decision.reservations);
         let traces = batch.placed_traces();
-        let fenced = match mode {
+        let token = match mode {
             WriteMode::Fenced(token) => Some(token.columns()),
             _ => None,
         };
-        let statement = sqlx::query(if fenced.is_some() { APPLY_FENCED } else { APPLY });
+        let statement = sqlx::query(APPLY);
         let statement =
             stock::bind(inbox::bind_offset_ranges(statement, &part.offset_ranges(batches)), changes, &versions);
         let statement = reservations::bind(statement, new, decided_at, &traces);
         let statement = statement.bind(decision.confirmed.iter().map(|order| order.as_uuid()).bind_iter());
-        let mut statement = batch.outbox_events(&decision, decided_at).bind(statement);
-        if let Some((epoch, counter)) = fenced {
-            statement = statement.bind(epoch).bind(counter);
-        }
+        let (epoch, counter) = token.unzip();
+        let statement = batch.outbox_events(&decision, decided_at).bind(statement).bind(epoch).bind(counter);
         stock::check_lock(changes, guard)?;
         crash::point("consumer.before-commit");
         let row = trace_statement(QUERY_SUMMARY, trace, statement.fetch_one(&mut *connection)).await?;
