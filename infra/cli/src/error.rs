@@ -57,6 +57,11 @@ pub(crate) enum CommandError {
     Stampede(#[from] driver::stampede::StampedeError),
     #[error(transparent)]
     CacheSettingMissing(#[from] crate::temporary_settings::CacheSettingMissing),
+    #[error(
+        "no quorum: {up} of {count} coordinators up. Settings can't be read or changed, and services keep their \
+         current ones. `./plumbline cluster` shows the coordinators"
+    )]
+    NoQuorum { up: usize, count: usize },
     /// Ctrl-C was pressed.
     #[error("interrupted; settings and parts were restored")]
     Interrupted,

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, path::Path};
 use coordination::{
     CallError, Name,
     key_watch::{KeyChange, KeyWatch, WatchUpdate},
+    members,
     settings::{Control, InvalidValue, SetError, SettingChange, SettingDefinition},
 };
 use futures::future;
@@ -44,14 +45,20 @@ pub(crate) enum SettingsCommand {
 
 impl SettingsCommand {
     pub(crate) async fn run(&self, data_dir: &Path) -> Result<(), CommandError> {
-        match self {
-            Self::List(list) => list.run(data_dir).await,
-            Self::Get(get) => get.run(data_dir).await,
-            Self::Set(set) => set.run(data_dir).await,
-            Self::Unset(unset) => unset.run(data_dir).await,
-            Self::History(history) => history.run(data_dir).await,
-            Self::Watch(watch) => watch.run(data_dir).await,
+        let (result, common) = match self {
+            Self::List(list) => (list.run(data_dir).await, &list.common),
+            Self::Get(get) => (get.run(data_dir).await, &get.common),
+            Self::Set(set) => (set.run(data_dir).await, &set.common),
+            Self::Unset(unset) => (unset.run(data_dir).await, &unset.common),
+            Self::History(history) => (history.run(data_dir).await, &history.common),
+            Self::Watch(watch) => (watch.run(data_dir).await, &watch.common),
+        };
+        if let Err(CommandError::Coordination(error) | CommandError::Setting(SetError::Call(error))) = &result
+            && matches!(error, CallError::Unavailable { .. })
+        {
+            common.check_quorum(data_dir).await?;
         }
+        result
     }
 }
 
@@ -67,6 +74,13 @@ struct CommonOptions {
 }
 
 impl CommonOptions {
+    /// Returns an error unless a majority of the coordinators answers.
+    async fn check_quorum(&self, data_dir: &Path) -> Result<(), CommandError> {
+        let all = members::members(&self.coordinators.cluster(data_dir).await?).await;
+        let up = all.iter().filter(|member| member.report.is_ok()).count();
+        if 2 * up > all.len() { Ok(()) } else { Err(CommandError::NoQuorum { up, count: all.len() }) }
+    }
+
     async fn control(&self, data_dir: &Path) -> Result<Control, CommandError> {
         Ok(Control::new(&self.coordinators.cluster(data_dir).await?))
     }

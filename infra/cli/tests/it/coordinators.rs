@@ -88,6 +88,7 @@ fn coordinators_can_be_killed_and_restarted(shop: &Installation) {
     let status = shop.run(&["cluster"]);
     assert_eq!((status.code, status.stdout.matches("down").count()), (Some(1), 3), "{status:#?}");
     shop.run(&["restart", "coordinator#1"]).failure(1, &["1 of 3 coordinators are running", "restart coordinator"]);
+    shop.run(&["settings", "list"]).failure(1, &["no quorum: 1 of 3 coordinators up"]);
     shop.run(&["restart", "coordinator"]).success();
     assert!(!roles(shop).contains(&"down".to_owned()));
 

@@ -104,7 +104,7 @@ impl From<coordinators::StartError> for StartError {
 #[derive(Debug, thiserror::Error)]
 pub enum PartError {
     /// There is no such instance.
-    #[error("no instance {part}; {count} are running")]
+    #[error("no instance {part}; {count} {} running", if *.count == 1 { "is" } else { "are" })]
     NoInstance {
         /// The requested part.
         part: Part,

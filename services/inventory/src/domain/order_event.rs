@@ -83,7 +83,7 @@ pub enum InvalidLines {
 }
 
 // The order service merges lines already, but other producers may not. Two lines checked one by one against the same
-// stock could reserve a piece twice.
+// stock could reserve a unit twice.
 fn each_sku_once(lines: Vec<OrderLine>) -> Result<Vec<StockLine>, InvalidLines> {
     if lines.is_empty() {
         return Err(InvalidLines::Empty);

@@ -75,8 +75,8 @@ async fn confirming_and_releasing_are_idempotent() {
     let env = TestEnv::start().await;
     env.stock_up(&[("A", 10)]).await;
     let [kept, dropped, rejected, unknown] = [0; 4].map(|_| OrderId::generate());
-    for (id, pieces) in [(kept, 3), (dropped, 2), (rejected, 100)] {
-        env.reserve(id, &[("A", pieces)]).await;
+    for (id, units) in [(kept, 3), (dropped, 2), (rejected, 100)] {
+        env.reserve(id, &[("A", units)]).await;
     }
     for _ in 0..2 {
         assert_eq!(status_of(confirm(&env, kept).await), (200, "CONFIRMED".to_owned()));

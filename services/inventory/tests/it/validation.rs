@@ -102,7 +102,7 @@ fn cases(env: &TestEnv) -> Vec<Case> {
         ),
         case("an empty key", adjust("A").header("Idempotency-Key", "").json(&count), 400, &["Idempotency-Key"]),
         case("delta 0, no reason", adjust("A").json(&json!({"delta": 0, "reason": ""})), 400, &["/delta", "/reason"]),
-        case("half a piece", adjust("A").json(&json!({"delta": 0.5, "reason": "count"})), 400, &["/delta"]),
+        case("half a unit", adjust("A").json(&json!({"delta": 0.5, "reason": "count"})), 400, &["/delta"]),
         case("very many", adjust("A").json(&json!({"delta": 1_000_000_001, "reason": "count"})), 400, &["/delta"]),
         case("a long reason", adjust("A").json(&json!({"delta": 1, "reason": "x".repeat(65)})), 400, &["/reason"]),
         case("too many away", adjust("A").json(&json!({"delta": -4, "reason": "loss"})), 409, &[]),

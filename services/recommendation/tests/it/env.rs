@@ -81,7 +81,7 @@ impl Producer {
         }
     }
 
-    /// Publishes the confirmation of an order with one piece of each product.
+    /// Publishes the confirmation of an order with one unit of each product.
     pub(crate) async fn confirm(&mut self, order: OrderId, skus: &[&str]) {
         self.send(&[confirmation(order, skus)]).await;
     }

@@ -7,7 +7,7 @@ use reqwest::StatusCode;
 use super::{Instance, LockFixture};
 use crate::env::wait_for;
 
-/// One instance is paused right before it sells 6 of 10 pieces. Another sells all 10, then the first is resumed.
+/// One instance is paused right before it sells 6 of 10 units. Another sells all 10, then the first is resumed.
 /// Returns the statuses of both requests, the paused one first.
 async fn sell_while_stopped(fixture: &LockFixture, stopping: &Instance) -> (StatusCode, StatusCode) {
     fixture.env.stock_up(&[("A", 10)]).await;
@@ -95,7 +95,7 @@ async fn is_waiting(fixture: &LockFixture) -> bool {
     sqlx::query_scalar(waiting).fetch_one(&fixture.env.database).await.unwrap()
 }
 
-/// One instance is paused right before it sells 6 of 10 pieces, and Redis loses its data. `before` runs before the lock
+/// One instance is paused right before it sells 6 of 10 units, and Redis loses its data. `before` runs before the lock
 /// is acquired, `lose_data` while it is held. Another instance sells all 10, then the first is resumed, and both
 /// continue to sell.
 async fn check_data_loss(before: impl AsyncFnOnce(&LockFixture), lose_data: impl AsyncFnOnce(&LockFixture)) {

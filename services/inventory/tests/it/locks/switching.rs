@@ -87,7 +87,7 @@ async fn deliver(instance: &Instance) {
     .await;
 }
 
-/// Buys one piece, with retries. Returns `false` if none was left.
+/// Buys one unit, with retries. Returns `false` if none was left.
 async fn customer(instance: &Instance, sold: &AtomicI64) -> bool {
     let id = OrderId::generate();
     wait_for("a decision", async || {
