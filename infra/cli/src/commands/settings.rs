@@ -6,7 +6,7 @@ use coordination::{
     CallError, Name,
     key_watch::{KeyChange, KeyWatch, WatchUpdate},
     members,
-    settings::{Control, InvalidValue, SetError, SettingChange, SettingDefinition},
+    settings::{Control, InvalidValue, SetError, SettingChange, SettingDefinition, ValueType},
 };
 use futures::future;
 use nix::unistd::{Uid, User};
@@ -162,7 +162,12 @@ impl SettingValue {
     /// Returns the allowed values with their unit.
     fn allowed(&self) -> String {
         let SettingDefinition { kind, unit, .. } = &self.definition;
-        if unit.is_empty() { kind.allowed() } else { format!("{} ({unit})", kind.allowed()) }
+        match kind {
+            ValueType::Integer { min, max } => format!("{min}–{max} {unit}").trim_end().to_owned(),
+            ValueType::Milliseconds { min, max } => format!("{min}–{max} ms"),
+            _ if unit.is_empty() => kind.allowed(),
+            _ => format!("{} ({unit})", kind.allowed()),
+        }
     }
 
     fn style(&self) -> Style {
@@ -408,7 +413,7 @@ fn changed_values(update: WatchUpdate, defaults: &BTreeMap<String, String>) -> V
 
 #[cfg(test)]
 mod tests {
-    use coordination::{key_watch::WatchedEntry, settings::ValueType};
+    use coordination::key_watch::WatchedEntry;
 
     use super::*;
 
@@ -423,7 +428,7 @@ mod tests {
         assert!(setting.refusal.is_some_and(|refusal| refusal.contains("1 to 9")));
         let unset = SettingValue::new(definition, None);
         assert_eq!((unset.value.as_str(), unset.is_set, unset.refusal.as_ref()), ("5", false, None));
-        assert_eq!(unset.allowed(), "a whole number from 1 to 9 (orders)");
+        assert_eq!(unset.allowed(), "1–9 orders");
     }
 
     fn entry(key: &str, value: &str) -> WatchedEntry {

@@ -108,7 +108,7 @@ async fn settings_can_be_changed_and_are_kept(shop: &Installation) {
 
     let list = shop.run(&["settings", "list"]).success();
     let line = list.stdout.lines().find(|line| line.starts_with(SETTING)).unwrap();
-    assert!(line.contains("500") && line.contains("a whole number from 1 to 5000 (orders)"), "{}", list.stdout);
+    assert!(line.contains("500") && line.contains("1–5000 orders"), "{}", list.stdout);
     let set = shop.run(&["settings", "set", SETTING, "50", "--as", "ann"]).success();
     assert_eq!(set.stdout, format!("{SETTING}: 500 (default) → 50\n"));
     let get = shop.run(&["settings", "get", SETTING]).success();

@@ -95,9 +95,9 @@ fn sum_error(row: &StockRow, held: i128) -> Option<String> {
 
 /// Describes a stock row that adds up but disagrees with the reservations: a concurrent update was overwritten.
 fn lost_update_hint(more: i128) -> String {
-    let (units, what) =
-        if more > 0 { (more, "reserved count as available") } else { (-more, "released count as reserved") };
-    format!(": {units} {what}, as after an update that was lost")
+    let (actual, counted) = if more > 0 { ("reserved", "available") } else { ("released", "reserved") };
+    let units = if more.abs() == 1 { "unit is" } else { "units are" };
+    format!("; lost update: {} {actual} {units} still counted as {counted}", more.abs())
 }
 
 fn negative_stock(StockLevel { available, reserved }: StockLevel) -> Option<String> {

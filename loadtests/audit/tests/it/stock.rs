@@ -21,8 +21,8 @@ async fn an_extra_unit_is_reported() {
 async fn a_unit_reserved_without_a_reservation_is_reported() {
     let world = World::new().await;
     world.inventory_sql("UPDATE stock SET available = available - 1, reserved = reserved + 1 WHERE sku = 'B'").await;
-    let found = "expected 4 available and 1 reserved (adjustments add up to 5, live reservations to 1), found 3 and 2: \
-        1 released count as reserved, as after an update that was lost";
+    let found = "expected 4 available and 1 reserved (adjustments add up to 5, live reservations to 1), found 3 and 2; \
+        lost update: 1 released unit is still counted as reserved";
     world.assert_violation(Check::StockAddsUp, sku("B"), found).await;
 }
 
@@ -91,8 +91,8 @@ async fn a_lost_update_is_reported_before_anything_is_oversold() {
     write_stock(&world, one, 1).await;
     world.insert_confirmed_order(2, 10).await;
     write_stock(&world, other, 2).await;
-    let found = "expected 2 available and 6 reserved (adjustments add up to 8, live reservations to 6), found 3 and 5: \
-        1 reserved count as available, as after an update that was lost";
+    let found = "expected 2 available and 6 reserved (adjustments add up to 8, live reservations to 6), found 3 and 5; \
+        lost update: 1 reserved unit is still counted as available";
     world.assert_violation(Check::StockAddsUp, sku("A"), found).await;
 }
 
@@ -106,7 +106,7 @@ async fn units_sold_twice_are_reported_with_their_orders() {
     let third = world.insert_confirmed_order(2, 12).await;
     write_stock(&world, other, 4).await;
     let lost = "expected -2 available and 10 reserved (adjustments add up to 8, live reservations to 10), found 1 and \
-        7: 3 reserved count as available, as after an update that was lost";
+        7; lost update: 3 reserved units are still counted as available";
     let found = oversold(8, 10, &[("order", third, 2, 38)]);
     world.assert_violations(sku("A"), &[(Check::StockAddsUp, lost), (Check::StockNotOversold, &found)]).await;
 
@@ -187,8 +187,8 @@ async fn direct_reservations_need_no_order_and_are_counted() {
 async fn direct_reservations_count_as_reserved_stock() {
     let world = World::new().await;
     world.insert_direct_reservation(2).await;
-    let found = "expected 3 available and 5 reserved (adjustments add up to 8, live reservations to 5), found 5 and 3: \
-        2 reserved count as available, as after an update that was lost";
+    let found = "expected 3 available and 5 reserved (adjustments add up to 8, live reservations to 5), found 5 and 3; \
+        lost update: 2 reserved units are still counted as available";
     world.assert_violation(Check::StockAddsUp, sku("A"), found).await;
 }
 
@@ -196,8 +196,8 @@ async fn direct_reservations_count_as_reserved_stock() {
 async fn direct_reservations_can_oversell() {
     let world = World::new().await;
     let id = world.insert_direct_reservation(6).await;
-    let lost = "expected -1 available and 9 reserved (adjustments add up to 8, live reservations to 9), found 5 and 3: \
-        6 reserved count as available, as after an update that was lost";
+    let lost = "expected -1 available and 9 reserved (adjustments add up to 8, live reservations to 9), found 5 and 3; \
+        lost update: 6 reserved units are still counted as available";
     let found = oversold(8, 9, &[("direct reservation", id, 6, 55)]);
     world.assert_violations(sku("A"), &[(Check::StockAddsUp, lost), (Check::StockNotOversold, &found)]).await;
 }
