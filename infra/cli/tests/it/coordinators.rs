@@ -84,11 +84,13 @@ fn coordinators_can_be_killed_and_restarted(shop: &Installation) {
     shop.run(&["restart", &name]).success();
     assert!(shop.run(&["logs", &name]).success().stdout.len() > 1);
 
+    shop.run(&["kill", "coordinator#2"]).success();
+    shop.run(&["kill", "coordinator#3"]).success();
+    shop.run(&["settings", "list"]).failure(1, &["no quorum: 1 of 3 coordinators up"]);
     shop.run(&["kill", "coordinator"]).success();
     let status = shop.run(&["cluster"]);
     assert_eq!((status.code, status.stdout.matches("down").count()), (Some(1), 3), "{status:#?}");
     shop.run(&["restart", "coordinator#1"]).failure(1, &["1 of 3 coordinators are running", "restart coordinator"]);
-    shop.run(&["settings", "list"]).failure(1, &["no quorum: 1 of 3 coordinators up"]);
     shop.run(&["restart", "coordinator"]).success();
     assert!(!roles(shop).contains(&"down".to_owned()));
 
