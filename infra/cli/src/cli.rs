@@ -1,8 +1,8 @@
 //! The command line.
 
-use std::{io, path::PathBuf, process::ExitCode};
+use std::{path::PathBuf, process::ExitCode};
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 use clap_complete::Shell;
 
 use crate::{
@@ -18,6 +18,7 @@ use crate::{
         order::OrderCommand,
         part::{PartCommand, ScaleCommand},
         replica::ReplicaCommand,
+        reset::ResetCommand,
         seed::SeedCommand,
         settings::SettingsCommand,
         simulate::SimulateCommand,
@@ -25,8 +26,9 @@ use crate::{
         up,
         with_test_servers::WithTestServersCommand,
     },
-    detached,
+    completion, detached,
     start_options::StartOptions,
+    undo,
 };
 
 /// Run, load-test and audit the Plumbline shop
@@ -60,6 +62,7 @@ enum Command {
     Up(up::UpCommand),
     /// Stop the shop and keep its data
     Down,
+    Reset(ResetCommand),
     Status(StatusCommand),
     Logs(LogsCommand),
     /// Restart a part gracefully and wait until it is ready
@@ -99,11 +102,35 @@ enum Command {
     WithTestServers(WithTestServersCommand),
 }
 
+impl Command {
+    /// Returns whether the result depends on the shop's settings, parts or stock. Commands that stop or repair a shop must
+    /// not wait for it.
+    fn uses_the_shop(&self) -> bool {
+        use Command::{Audit, Consistency, Demo, Load, Locks, Order, Replica, Seed, Settings, Status};
+        matches!(
+            self,
+            Audit(_)
+                | Consistency(_)
+                | Demo(_)
+                | Load(_)
+                | Locks(_)
+                | Order(_)
+                | Replica(_)
+                | Seed(_)
+                | Settings(_)
+                | Status(_)
+        )
+    }
+}
+
 impl Cli {
     /// Runs the command. The exit code is 1 if a check failed.
     pub(crate) async fn run(self) -> Result<ExitCode, CommandError> {
         let data_dir = self.data_dir.unwrap_or_else(local::data_folder::data_dir);
         let data_dir = std::path::absolute(data_dir)?;
+        if self.command.uses_the_shop() {
+            undo::recover(&data_dir).await;
+        }
         match self.command {
             Command::Demo(demo) => return demo.run(&data_dir).await,
             Command::Audit(audit) => return audit.run(&data_dir).await,
@@ -113,6 +140,7 @@ impl Cli {
             Command::Load(load) => return load.run(&data_dir).await,
             Command::Up(up) => up.run(&data_dir).await?,
             Command::Down => up::down(&data_dir).await?,
+            Command::Reset(reset) => reset.run(&data_dir).await?,
             Command::Status(status) => status.run(&data_dir).await?,
             Command::Logs(logs) => logs.run(&data_dir).await?,
             Command::Restart(part) => part.restart(&data_dir).await?,
@@ -124,9 +152,7 @@ impl Cli {
             Command::Locks(locks) => locks.run(&data_dir).await?,
             Command::Settings(settings) => settings.run(&data_dir).await?,
             Command::Test { .. } => return Err(CommandError::TestsNeedTheScript),
-            Command::Completions { shell } => {
-                clap_complete::generate(shell, &mut Self::command(), "plumbline", &mut io::stdout().lock());
-            }
+            Command::Completions { shell } => completion::print_script(shell)?,
             Command::WithTestServers(command) => return command.run().await,
             Command::Supervise(options) => detached::supervise(&data_dir, &options).await?,
         }
@@ -136,6 +162,8 @@ impl Cli {
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
+
     use super::*;
 
     #[test]

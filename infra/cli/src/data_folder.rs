@@ -35,6 +35,11 @@ pub(crate) fn external_runs(data_dir: &Path) -> PathBuf {
     runs(data_dir).join("elsewhere")
 }
 
+/// Returns the folder of the records with which experiments are undone.
+pub(crate) fn undo(data_dir: &Path) -> PathBuf {
+    data_dir.join("undo")
+}
+
 /// A lock that allows one supervisor per data folder. The kernel releases it when the process ends.
 ///
 /// This is a record lock (fcntl(2)). Unlike with flock(2), child processes don't inherit it, and other processes can

@@ -62,8 +62,17 @@ pub(crate) enum CommandError {
          current ones. `./plumbline cluster` shows the coordinators"
     )]
     NoQuorum { up: usize, count: usize },
-    /// Ctrl-C was pressed.
-    #[error("interrupted; settings and parts were restored")]
+    #[error("another experiment is changing the {0}; wait until it has finished")]
+    OtherExperiment(String),
+    #[error("can't change {}: {source}", .path.display())]
+    File { path: PathBuf, source: io::Error },
+    #[error("nothing was removed; pass --yes to remove all data without being asked")]
+    ResetNotConfirmed,
+    #[error(
+        "this load needs {needed} open files, but only {limit} are allowed; raise `ulimit -n` or use fewer connections"
+    )]
+    OpenFiles { needed: u64, limit: u64 },
+    #[error("interrupted before there were results")]
     Interrupted,
     #[error(transparent)]
     Locks(#[from] crate::commands::locks::LocksError),

@@ -2,16 +2,20 @@
 
 mod cli;
 mod commands;
+mod completion;
 mod control;
 mod cpu_time;
 mod data_folder;
 mod detached;
 mod error;
+mod file_options;
+mod interrupt;
 mod output;
 mod shop_options;
 mod start_options;
 mod supervisor;
 mod temporary_settings;
+mod undo;
 
 use std::{env, path::Path, process::ExitCode};
 
@@ -23,7 +27,12 @@ pub(crate) use self::error::CommandError;
 static ALLOCATOR: service::Allocator = service::Allocator;
 
 fn main() -> ExitCode {
-    run_by_name().unwrap_or_else(command_line)
+    // Servers inherit the limit.
+    service::raise_open_file_limit();
+    run_by_name().unwrap_or_else(|| {
+        completion::answer_shell();
+        command_line()
+    })
 }
 
 #[tokio::main]

@@ -66,6 +66,11 @@ pub(crate) fn error(text: impl Display) {
     let _ = writeln!(io::stderr().lock(), "{name} {text}");
 }
 
+/// Prints a remark to standard error, which keeps it out of JSON output.
+pub(crate) fn note(text: impl Display) {
+    let _ = writeln!(io::stderr().lock(), "{text}");
+}
+
 /// A table cell.
 #[derive(Debug, Clone)]
 pub(crate) struct Cell {

@@ -5,9 +5,11 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use clap::{Args as _, FromArgMatches as _};
 use coordination::{Cluster, Config, ConfigError};
 use driver::{InvalidToken, OperatorToken, TargetError, Targets};
 use local::shop::Service;
+use serde::{Deserialize, Serialize};
 
 use crate::{CommandError, commands::status, control::ShopStatus};
 
@@ -15,7 +17,7 @@ use crate::{CommandError, commands::status, control::ShopStatus};
 const TOKEN_VARIABLE: &str = "PLUMBLINE_OPERATOR_TOKEN";
 
 /// Addresses and credentials of the shop a command connects to.
-#[derive(Debug, Clone, Default, clap::Args)]
+#[derive(Debug, Clone, Default, clap::Args, Serialize, Deserialize)]
 #[command(next_help_heading = "External shop, e.g. in containers")]
 pub(crate) struct ShopOptions {
     /// Order service URL; repeatable
@@ -93,7 +95,7 @@ impl ShopOptions {
 }
 
 /// The coordinators a command connects to.
-#[derive(Debug, Clone, clap::Args)]
+#[derive(Debug, Clone, clap::Args, Serialize, Deserialize)]
 #[command(next_help_heading = "External shop, e.g. in containers")]
 pub(crate) struct CoordinatorOptions {
     /// Coordinator URL; repeatable
@@ -106,6 +108,11 @@ pub(crate) struct CoordinatorOptions {
 }
 
 impl CoordinatorOptions {
+    /// Returns the options of an empty command line.
+    pub(crate) fn from_environment() -> Option<Self> {
+        Self::from_arg_matches(&Self::augment_args(clap::Command::new("")).try_get_matches_from([""]).ok()?).ok()
+    }
+
     /// Returns the prefix of the shop's keys, which also applies to keys in Redis.
     pub(crate) fn prefix(&self) -> &str {
         &self.coordination_prefix

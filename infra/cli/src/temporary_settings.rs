@@ -1,15 +1,19 @@
 //! Live settings that are changed temporarily.
 
-use std::{path::Path, time::Duration};
-
-use coordination::{
-    Name,
-    settings::{Control, SetError},
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    time::Duration,
 };
+
+use coordination::{Name, settings::Control};
 
 use crate::{
     CommandError,
+    interrupt::until_interrupted,
+    output,
     shop_options::{CoordinatorOptions, CoordinatorsError},
+    undo::{Undo, UndoRecord},
 };
 
 /// The cache policy.
@@ -26,7 +30,9 @@ pub(crate) struct TemporarySettings {
     /// `None` if the shop has no coordinators.
     control: Option<Control>,
     author: &'static str,
-    previous: Vec<(Name, Option<String>)>,
+    coordinators: CoordinatorOptions,
+    data_dir: PathBuf,
+    changed: BTreeMap<Name, UndoRecord>,
 }
 
 impl TemporarySettings {
@@ -44,7 +50,13 @@ impl TemporarySettings {
             Err(CommandError::NoCoordinators(CoordinatorsError::None)) => None,
             Err(error) => return Err(error),
         };
-        Ok(Self { control, author, previous: Vec::new() })
+        Ok(Self {
+            control,
+            author,
+            coordinators: coordinators.clone(),
+            data_dir: data_dir.to_owned(),
+            changed: BTreeMap::new(),
+        })
     }
 
     /// Changes a setting. Returns `false` if the shop has no such setting.
@@ -53,16 +65,20 @@ impl TemporarySettings {
     /// Returns an error if the coordinators are unavailable or the value is invalid.
     pub(crate) async fn set(&mut self, name: &Name, value: &str) -> Result<bool, CommandError> {
         let Some(control) = &self.control else { return Ok(false) };
-        match control.set(name, Some(value), self.author).await {
-            Ok(change) => {
-                if self.previous.iter().all(|(known, _)| known != name) {
-                    self.previous.push((name.clone(), change.from));
-                }
-                Ok(true)
-            }
-            Err(SetError::Undefined { .. }) => Ok(false),
-            Err(error) => Err(error.into()),
+        if !control.definitions().await?.iter().any(|definition| definition.name == *name) {
+            return Ok(false);
         }
+        if !self.changed.contains_key(name) {
+            let undo = Undo::Setting {
+                coordinators: self.coordinators.clone(),
+                name: name.clone(),
+                value: control.value(name).await?,
+                author: self.author.to_owned(),
+            };
+            self.changed.insert(name.clone(), undo.record(&self.data_dir)?);
+        }
+        control.set(name, Some(value), self.author).await?;
+        Ok(true)
     }
 
     /// Restores all changed settings.
@@ -70,22 +86,10 @@ impl TemporarySettings {
     /// # Errors
     /// Returns an error if the coordinators are unavailable.
     pub(crate) async fn restore(self) -> Result<(), CommandError> {
-        let Some(control) = &self.control else { return Ok(()) };
-        for (name, value) in &self.previous {
-            control.set(name, value.as_deref(), self.author).await?;
+        for record in self.changed.into_values() {
+            output::note(record.undo(&self.data_dir).await?);
         }
         Ok(())
-    }
-}
-
-/// Runs a future until it completes or Ctrl-C is pressed, so that the caller can restore what it has changed.
-///
-/// # Errors
-/// Returns an error if Ctrl-C is pressed.
-pub(crate) async fn until_interrupted<T>(work: impl Future<Output = T>) -> Result<T, CommandError> {
-    tokio::select! {
-        result = work => Ok(result),
-        _ = tokio::signal::ctrl_c() => Err(CommandError::Interrupted),
     }
 }
 
@@ -110,8 +114,7 @@ impl CacheSettings {
         if !self.0.set(&CACHE_POLICY, policy).await? {
             return Err(CacheSettingMissing { what: "changing the cache policy", setting: "cache.policy" }.into());
         }
-        tokio::time::sleep(CACHE_POLICY_DELAY).await;
-        Ok(())
+        until_interrupted(tokio::time::sleep(CACHE_POLICY_DELAY)).await
     }
 
     /// Delays each cache load by this time.

@@ -192,6 +192,14 @@ async fn start() -> Servers {
     servers.unwrap_or_else(|error| panic!("test servers failed to start: {error}"))
 }
 
+/// Removes the label `otel_scope_name` from metrics in Prometheus' format, so that tests can name a series briefly.
+pub fn without_scope(metrics: &str) -> String {
+    let mut parts = metrics.split("otel_scope_name=\"");
+    let first = parts.next().unwrap_or_default().to_owned();
+    let text = parts.fold(first, |text, part| text + part.split_once('"').map_or(part, |(_, rest)| rest));
+    text.replace(",}", "}").replace(",,", ",").replace("{,", "{").replace("{}", "")
+}
+
 /// Returns a prefix for the topics and keys of one test.
 pub fn unique_prefix() -> String {
     format!("t{}-{}-", std::process::id(), next_id())

@@ -12,6 +12,7 @@ use crate::{
 impl fmt::Display for Summary {
     /// Writes a table of at most 80 columns, without most of the rows that are zero.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write_interrupted(f, self.interrupted)?;
         self.write_orders(f)?;
         self.write_failures(f)?;
         self.write_settled(f)?;
@@ -94,6 +95,9 @@ pub(crate) fn write_quantiles(f: &mut fmt::Formatter<'_>, name: &str, times: &Qu
 
 impl fmt::Display for ImportReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(encoding) = self.guessed_encoding {
+            writeln!(f, "read as {encoding}; if names look wrong, pass --encoding")?;
+        }
         writeln!(f, "read {} lines of {} invoices:", format_thousands(self.lines), format_thousands(self.invoices))?;
         writeln!(f, "{:>9} products", format_thousands(self.products))?;
         writeln!(f, "{:>9} orders with {} lines", format_thousands(self.orders), format_thousands(self.order_lines))?;
@@ -150,6 +154,11 @@ pub(crate) fn format_thousands(number: u64) -> String {
         grouped.push(digit);
     }
     grouped
+}
+
+/// Marks the report of a run that was interrupted.
+pub(crate) fn write_interrupted(f: &mut fmt::Formatter<'_>, interrupted: bool) -> fmt::Result {
+    if interrupted { writeln!(f, "INTERRUPTED: these are the results so far") } else { Ok(()) }
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use contracts::{
     StockLine,
-    order::{PlaceOrder, RequestedLine},
+    order::{PlaceOrder, RequestedOrderLine},
 };
 
 use crate::{
@@ -28,6 +28,17 @@ pub enum Pace {
     Speedup(Rate),
 }
 
+impl Pace {
+    /// Returns the time from the first to the last request of a replay.
+    pub fn duration(self, retail: &RetailDataset) -> Duration {
+        match (self, &retail.events[..]) {
+            (Self::PerSecond(rate), _) => rate.due(retail.reading.orders),
+            (Self::Speedup(factor), [first, .., last]) => (last.at() - first.at()).unsigned_abs().div_f64(factor.get()),
+            (Self::Speedup(_), _) => Duration::ZERO,
+        }
+    }
+}
+
 /// Configuration of the returns of a replay.
 #[derive(Debug, Clone)]
 pub struct ReturnsConfig {
@@ -41,7 +52,7 @@ pub struct ReturnsConfig {
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
     /// The replay would exceed the time limit of the run.
-    #[error("the replay would take {takes:?}, more than the limit of {limit:?}; use a higher rate")]
+    #[error("the replay would take {takes:.0?}, more than the limit of {limit:?}; use a higher rate or speed")]
     TooLong {
         /// Duration of the replay.
         takes: Duration,
@@ -114,8 +125,7 @@ fn schedule_requests(
 }
 
 fn order_request(config: &RunConfig, order: &HistoricalOrder) -> ApiRequest {
-    let line =
-        |line: &StockLine| RequestedLine { sku: line.sku.to_string(), quantity: u32::from(line.quantity).into() };
+    let line = |line: &StockLine| RequestedOrderLine::new(&line.sku, u32::from(line.quantity));
     let body = PlaceOrder {
         customer_id: order.customer.as_ref().map(ToString::to_string),
         lines: order.lines.iter().map(line).collect(),

@@ -124,6 +124,8 @@ pub struct Summary {
     pub mode: Mode,
     /// Start time.
     pub started_at: Timestamp,
+    /// Whether the run was ended early.
+    pub interrupted: bool,
     /// From the start to the last response, in seconds.
     pub seconds: f64,
     /// Scheduled orders.
@@ -158,11 +160,16 @@ pub struct Summary {
 }
 
 impl Summary {
+    /// Returns whether the run came to its end and every scheduled request succeeded.
+    pub fn succeeded(&self) -> bool {
+        !self.interrupted
+            && self.acknowledged == self.planned
+            && self.settled.fault.is_none()
+            && self.adjustments.made == self.adjustments.planned
+    }
+
     /// Returns whether every scheduled order was acknowledged and is final, and every stock adjustment was made.
     pub fn is_complete(&self) -> bool {
-        self.acknowledged == self.planned
-            && self.settled.fault.is_none()
-            && self.settled.undecided + self.settled.missing == 0
-            && self.adjustments.made == self.adjustments.planned
+        self.succeeded() && self.settled.undecided + self.settled.missing == 0
     }
 }

@@ -13,7 +13,7 @@ use service::{
 use utoipa::OpenApi as _;
 
 use crate::{
-    SERVICE,
+    SERVICE, catalogue,
     config::{Config, Settings},
     locking::StockLocks,
     metric_definitions::METRICS,
@@ -62,6 +62,7 @@ pub struct App {
     reserver: reserver::Handle,
     order_consumer: consumer::Handle,
     sweep: sweep::Handle,
+    catalogue: tokio::task::JoinHandle<()>,
     relay: relay::Handle,
     store: Store,
 }
@@ -97,7 +98,8 @@ impl App {
             pacing: settings.relay,
             ..relay::Config::new(bootstrap, topics.clone(), store.options().clone())
         });
-        let order_consumer = start_order_consumer(bootstrap, topics, settings.consumer, (&store, &locks), &relay)?;
+        let order_consumer =
+            start_order_consumer(bootstrap, topics.clone(), settings.consumer, (&store, &locks), &relay)?;
         let sweep = sweep::start(
             settings.sweep,
             coordination.campaign(&sweep::DUTY),
@@ -110,10 +112,21 @@ impl App {
         let http = http::serve(&config.common.http, &health, ApiDoc::openapi(), move |http| {
             endpoints.register(http);
         })?;
+        let catalogue = tokio::spawn(catalogue::keep_published(store.clone(), bootstrap.clone(), topics));
         serving.ready();
         coordination.register(http.address());
         tracing::info!(address = %http.address(), instance = config.common.instance, "inventory service started");
-        Ok(Self { health, coordination, http, reserver: reserver_workers, order_consumer, sweep, relay, store })
+        Ok(Self {
+            health,
+            coordination,
+            http,
+            reserver: reserver_workers,
+            order_consumer,
+            sweep,
+            catalogue,
+            relay,
+            store,
+        })
     }
 
     /// Returns the address on which it listens.
@@ -130,6 +143,7 @@ impl App {
         self.reserver.stop().await;
         self.order_consumer.shutdown().await;
         self.sweep.stop().await;
+        self.catalogue.abort();
         self.relay.shutdown().await;
         self.store.close().await;
     }

@@ -1,6 +1,7 @@
 #![doc = include_str!("../README.md")]
 
 pub mod app;
+mod catalogue;
 pub mod config;
 pub mod domain;
 pub mod locking;

@@ -30,9 +30,7 @@ pub async fn put_product(
     context: PropagatedContext,
 ) -> Result<Committed<PutOutcome>, store::Error> {
     let outcome = store.put_product(&product, context).await?;
-    if !matches!(outcome.value, PutOutcome::Unchanged(_)) {
-        relay.wake();
-    }
+    relay.wake();
     Ok(outcome)
 }
 
@@ -65,6 +63,22 @@ pub async fn adjust_stock(
             Err(AdjustStockError::Refused { sku: request.sku, delta: request.delta, reason })
         }
     }
+}
+
+/// Recomputes the stock levels of products and returns those that were wrong.
+///
+/// # Errors
+/// Returns an error if the lock or the database is unavailable.
+pub async fn recount_stock(
+    store: &Store,
+    locks: &StockLocks,
+    skus: &[Sku],
+) -> Result<Vec<contracts::inventory::StockCorrection>, AdjustStockError> {
+    let skus: std::collections::BTreeSet<_> = skus.iter().map(Sku::as_str).collect();
+    let guard = locks.lock(skus.iter().copied(), None).await?;
+    let corrections = store.recount(&skus, &guard).await;
+    guard.release().await;
+    Ok(locks.record_conflict(corrections)?)
 }
 
 /// Reason a stock adjustment failed.

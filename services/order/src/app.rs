@@ -106,6 +106,7 @@ impl App {
             catalogue,
             catalogue_read: catalogue_consumer.caught_up(),
             committer,
+            store: store.clone(),
             decision_waiters: decision_waiters.clone(),
         };
         let canceller =

@@ -31,6 +31,8 @@ pub struct OrderPlacer {
     pub catalogue_read: watch::Receiver<bool>,
     /// Commits the orders.
     pub committer: Committer,
+    /// The database of the orders.
+    pub store: Store,
     /// Requests that wait for a decision.
     pub decision_waiters: DecisionWaiters,
 }
@@ -44,7 +46,7 @@ impl OrderPlacer {
     pub async fn place(&self, body: &PlaceOrder, options: RequestOptions) -> Result<PlacedOrder, PlaceError> {
         let RequestOptions { key, wait, context } = options;
         let deadline = wait.map(|wait| Instant::now() + wait);
-        let order = self.validate(body, key, context)?;
+        let order = self.validate(body, key, context).await?;
         // Subscribe before the order is stored, so that no decision is missed.
         let waiter = deadline.map(|_| self.decision_waiters.subscribe(order.id));
         let (order, waiter) = match self.committer.commit(order).await? {
@@ -74,7 +76,7 @@ impl OrderPlacer {
         })
     }
 
-    fn validate(
+    async fn validate(
         &self,
         body: &PlaceOrder,
         key: Option<String>,
@@ -85,6 +87,17 @@ impl OrderPlacer {
         }
         let draft =
             self.catalogue.with_prices(|product| OrderDraft::validate(body, product)).map_err(PlaceError::Invalid)?;
+        let unexpected = draft.unexpected_prices(body);
+        if !unexpected.is_empty() {
+            // A retry gets its original order, although the price has changed since.
+            let is_retry = match &key {
+                Some(key) => self.store.is_key_used(key).await?,
+                None => false,
+            };
+            if !is_retry {
+                return Err(PlaceError::PriceChanged(unexpected));
+            }
+        }
         let claim = key.map(|key| IdempotencyClaim { key, fingerprint: draft.fingerprint() });
         Ok(NewOrder::new(draft, claim, context))
     }
@@ -125,6 +138,12 @@ pub enum PlaceError {
     /// The request is invalid. Contains every error.
     #[error("the order has {} errors", .0.len())]
     Invalid(Vec<ValidationError>),
+    /// Lines expect other prices than the catalogue has.
+    #[error("prices differ from the expected ones, nothing was ordered; see errors")]
+    PriceChanged(Vec<ValidationError>),
+    /// The database failed before the order was stored.
+    #[error(transparent)]
+    Store(#[from] store::Error),
     /// The catalogue is not loaded yet, so the order can't be validated.
     #[error("the catalogue is still loading")]
     CatalogueNotRead,

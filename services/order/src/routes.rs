@@ -2,7 +2,10 @@
 
 use actix_web::{
     HttpResponse,
-    http::{StatusCode, header::LOCATION},
+    http::{
+        StatusCode,
+        header::{HeaderValue, LOCATION, RETRY_AFTER},
+    },
     web::{Data, Path, ServiceConfig},
 };
 use contracts::{
@@ -26,7 +29,7 @@ use utoipa::{IntoResponses, OpenApi};
 
 use crate::{
     committer,
-    domain::StoredOrder,
+    domain::{OrderDraft, StoredOrder},
     operations::{CancelError, OrderCanceller, OrderPlacer, PlaceError, PlacedOrder, RequestOptions},
     store::{self, OrderFilter, Store},
 };
@@ -82,7 +85,7 @@ pub struct ApiDoc;
     params(
         WriteHeaders,
         ("Idempotency-Key" = Option<String>, Header, description = "1 to 255 printable ASCII characters"),
-        ("Prefer" = Option<String>, Header, description = "`wait=N`: wait up to N (0 to 30) seconds (RFC 7240)"),
+        ("Prefer" = Option<String>, Header, description = "`wait=N`: wait up to N seconds, at most 30 (RFC 7240)"),
     ),
     request_body = PlaceOrder,
     responses(
@@ -90,6 +93,8 @@ pub struct ApiDoc;
             headers(("Location" = String, description = "The order's URL"))),
         (status = 200, description = "Accepted, and decided within the preferred wait", body = Order,
             headers(("Location" = String), ("Preference-Applied" = String, description = "`wait`"))),
+        (status = 409, description = "A price differs from its `expected_unit_price`", body = Problem,
+            content_type = "application/problem+json"),
         (status = 422, description = "The `Idempotency-Key` was used for a different request", body = Problem,
             content_type = "application/problem+json"),
         BodyProblems,
@@ -120,7 +125,7 @@ async fn place(
 
 /// List orders
 ///
-/// Oldest first. A page may contain fewer than `limit` orders, or none, and still have a `next_cursor`; only a null
+/// A page may contain fewer than `limit` orders, or none, and still have a `next_cursor`; only a null
 /// `next_cursor` ends the list.
 #[utoipa::path(
     get,
@@ -132,6 +137,7 @@ async fn place(
         ("customer_id" = Option<contracts::CustomerId>, Query, description = "Filter by customer"),
         ("status" = Option<contracts::order::OrderStatus>, Query, description = "Filter by status"),
         ("placed_after" = Option<contracts::Timestamp>, Query, description = "Placed after this time (RFC 3339)"),
+        ("sort" = Option<String>, Query, description = "`oldest` first (default) or `newest` first"),
         ("limit" = Option<u16>, Query, minimum = 1, maximum = 1000, description = "Page size; default 50"),
         ("cursor" = Option<String>, Query, description = "`next_cursor` of the previous page"),
     ),
@@ -151,6 +157,7 @@ async fn list(
         status: query.optional("status"),
         placed_after: query.optional("placed_after"),
         cursor: query.optional("cursor"),
+        sort: query.optional("sort").unwrap_or_default(),
         limit: query.limit(DEFAULT_LIMIT, MAX_LIMIT),
     };
     query.finish()?;
@@ -267,6 +274,16 @@ fn parse_order_id(text: &str) -> Result<OrderId, ApiError> {
 impl From<PlaceError> for ApiError {
     fn from(error: PlaceError) -> Self {
         match error {
+            PlaceError::Invalid(errors) if errors.iter().all(|error| error.detail == OrderDraft::UNKNOWN_SKU) => {
+                let detail = "unknown products, see errors; if they were just created, retry in a second";
+                Self::new(ProblemKind::InvalidRequest, detail)
+                    .with_errors(errors)
+                    .with_header(RETRY_AFTER, HeaderValue::from_static("1"))
+            }
+            PlaceError::PriceChanged(ref errors) => {
+                Self::new(ProblemKind::PriceChanged, error.to_string()).with_errors(errors.clone())
+            }
+            PlaceError::Store(error) => store_error(error),
             PlaceError::Invalid(errors) => Self::invalid(errors),
             PlaceError::CatalogueNotRead => Self::unavailable(error.to_string()),
             PlaceError::Commit(error) => error.into(),

@@ -63,7 +63,7 @@ impl ModelFollower {
         Self {
             leader: election::observe(cluster, &candidate.election(&DUTY)),
             instances: discovery::watch(cluster, service),
-            http: Client::new(),
+            http: Client::builder().no_proxy().build().expect("a client without TLS can always be built"),
             model,
             component,
             position: None,

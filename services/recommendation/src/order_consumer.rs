@@ -61,7 +61,8 @@ impl OrderConsumer {
         };
         let (inputs, input_receiver) = mpsc::channel(BATCH);
         let marker_sender = inputs.clone();
-        let reader = topic_reader::start(config, move |message| forward(&message, &inputs))?;
+        let started_at = Timestamp::now();
+        let reader = topic_reader::start(config, move |message| forward(&message, started_at, &inputs))?;
         let mut caught_up = reader.watch_caught_up();
         let marker = tokio::spawn(async move {
             if caught_up.wait_for(|caught_up| *caught_up).await.is_ok() {
@@ -84,13 +85,15 @@ impl OrderConsumer {
 }
 
 /// Sends a confirmed order to the model. Runs on the reading thread.
-fn forward(message: &Message, inputs: &mpsc::Sender<ModelInput>) {
+fn forward(message: &Message, started_at: Timestamp, inputs: &mpsc::Sender<ModelInput>) {
     match decode_order(message) {
-        // Fails only if the task has ended; the order is then not needed.
-        Ok(Some(order)) => drop(inputs.blocking_send(ModelInput::Order(
-            order,
-            trace::start_process_span(message, Timestamp::now()).map(Box::new),
-        ))),
+        Ok(Some(order)) => {
+            // A span for the backlog would extend a finished trace.
+            let is_new = message.timestamp.unix_millis() >= started_at.unix_millis();
+            let span = is_new.then(|| trace::start_process_span(message, Timestamp::now())).flatten();
+            // Fails only if the task has ended; the order is then not needed.
+            let _ = inputs.blocking_send(ModelInput::Order(order, span.map(Box::new)));
+        }
         Ok(None) => {}
         Err(reason) => {
             METRICS.invalid_messages.add(1, &[]);

@@ -130,3 +130,21 @@ pub struct Reservation {
     /// Time of the release, or null.
     pub released_at: Option<Timestamp>,
 }
+
+/// Request body of `POST /recounts`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RecountStock {
+    /// The products to recount. Unknown ones are ignored.
+    #[schema(min_items = 1, max_items = 1_000)]
+    pub skus: Vec<Sku>,
+}
+
+/// A stock level that a recount has corrected.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StockCorrection {
+    /// The corrected stock level.
+    pub stock: Stock,
+    /// Units that were reserved beyond the stock. An adjustment with the reason `oversold` has added them.
+    pub oversold: i64,
+}

@@ -24,10 +24,41 @@ pub struct PlaceOrder {
     pub customer_id: Option<String>,
     /// Order lines. Quantities of the same SKU are added up.
     #[schema(min_items = 1, max_items = 1_000)]
-    pub lines: Vec<RequestedLine>,
+    pub lines: Vec<RequestedOrderLine>,
 }
 
-/// A SKU and a quantity in a request, before validation.
+/// A line of an order request, before validation.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+#[schema(as = PlaceLine)]
+pub struct RequestedOrderLine {
+    /// SKU of the product.
+    #[schema(example = "85123A", min_length = 1, max_length = 32)]
+    pub sku: String,
+    /// Quantity, an integer from 1 to 1,000,000.
+    #[schema(value_type = u32, minimum = 1, maximum = 1_000_000, example = 6)]
+    pub quantity: serde_json::Number,
+    /// The price that the customer was shown; optional. The order is refused if it would be charged another.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expected_unit_price: Option<Money>,
+}
+
+impl RequestedOrderLine {
+    /// Creates a line that accepts any price.
+    pub fn new(sku: impl ToString, quantity: impl Into<serde_json::Number>) -> Self {
+        Self { sku: sku.to_string(), quantity: quantity.into(), expected_unit_price: None }
+    }
+
+    /// Parses the quantity.
+    ///
+    /// # Errors
+    /// Returns an error if it is not an integer from 1 to [`Quantity::MAX`].
+    pub fn parse_quantity(&self) -> Result<Quantity, InvalidQuantity> {
+        parse_integer(&self.quantity).ok_or(InvalidQuantity).and_then(Quantity::try_from)
+    }
+}
+
+/// A SKU and a quantity in a reservation request, before validation.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 #[schema(as = PlaceLine)]

@@ -9,6 +9,11 @@ use sqlx::{
     query::Query,
 };
 
+use crate::{
+    TopicNames,
+    checkpoint::{Checkpoint, Checkpoints},
+};
+
 /// The offsets of one partition that a batch covers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OffsetRange {
@@ -18,10 +23,12 @@ pub struct OffsetRange {
     pub topic: Topic,
     /// The partition.
     pub partition: i32,
-    /// The first offset of the batch.
+    /// The inbox offset before the batch. The first message may follow after a gap, such as a transaction marker.
     pub start: i64,
     /// One past the last offset of the batch.
     pub end: i64,
+    /// The highest timestamp of the messages, in Unix milliseconds.
+    pub max_timestamp: i64,
 }
 
 /// An error from advancing the inbox offsets.
@@ -36,24 +43,28 @@ pub enum AdvanceError {
     Database(#[from] sqlx::Error),
 }
 
-/// Updates the rows whose offset is not past the start of the batch. They are locked in a fixed order, so that batches
+/// Updates the rows whose offset is at the start of the batch. They are locked in a fixed order, so that batches
 /// of several partitions can't deadlock.
 const ADVANCE: &str = "
     WITH positions AS (
-        SELECT topic, partition, batch.next_offset
-          FROM unnest($1::text[], $2::integer[], $3::bigint[], $4::bigint[])
-               AS batch (topic, partition, next_offset, first_offset)
+        SELECT topic, partition, batch.next_offset, greatest(stored.max_timestamp, batch.max_timestamp) AS latest
+          FROM unnest($1::text[], $2::integer[], $3::bigint[], $4::bigint[], $5::bigint[])
+               AS batch (topic, partition, next_offset, first_offset, max_timestamp)
           JOIN inbox_position AS stored USING (topic, partition)
-         WHERE stored.next_offset <= batch.first_offset
+         WHERE stored.next_offset = batch.first_offset
          ORDER BY topic, partition FOR UPDATE OF stored
     )
-    UPDATE inbox_position AS stored SET next_offset = positions.next_offset FROM positions
+    UPDATE inbox_position AS stored SET next_offset = positions.next_offset, max_timestamp = latest FROM positions
      WHERE (stored.topic, stored.partition) = (positions.topic, positions.partition)";
 
-const SELECT_OFFSETS: &str = "SELECT topic, partition, next_offset FROM inbox_position WHERE topic = ANY($1)";
+const SELECT_OFFSETS: &str =
+    "SELECT topic, partition, next_offset, max_timestamp FROM inbox_position WHERE topic = ANY($1)";
 
-const RECONCILE: &str = "INSERT INTO inbox_position AS stored (topic, partition, next_offset) VALUES ($1, $2, 0)
-         ON CONFLICT (topic, partition) DO UPDATE SET next_offset = $3 WHERE stored.next_offset > $4";
+const CREATE: &str = "
+    INSERT INTO inbox_position (topic, partition, next_offset, max_timestamp) VALUES ($1, $2, 0, 0)
+    ON CONFLICT DO NOTHING";
+
+const RESET: &str = "UPDATE inbox_position SET next_offset = 0, max_timestamp = 0 WHERE topic = $1 AND partition = $2";
 
 /// Advances the inbox offsets past a batch. Fails if another transaction has done so.
 ///
@@ -62,13 +73,13 @@ const RECONCILE: &str = "INSERT INTO inbox_position AS stored (topic, partition,
 /// for a batch that is rejected.
 ///
 /// # Errors
-/// Returns [`AdvanceError::Superseded`] if an offset is already past the start of the batch.
+/// Returns [`AdvanceError::Superseded`] if an offset is not at the start of the batch.
 pub async fn advance(connection: &mut PgConnection, ranges: &[OffsetRange]) -> Result<(), AdvanceError> {
     let advanced = bind_offset_ranges(sqlx::query(ADVANCE), ranges).execute(connection).await?.rows_affected();
     if advanced == ranges.len() as u64 { Ok(()) } else { Err(AdvanceError::Superseded) }
 }
 
-/// Binds offset ranges as the next four parameters of a statement: arrays of topics, partitions, ends and starts.
+/// Binds offset ranges as the next five parameters: arrays of topics, partitions, ends, starts and timestamps.
 pub fn bind_offset_ranges<'q>(
     statement: Query<'q, Postgres, PgArguments>,
     ranges: &[OffsetRange],
@@ -78,6 +89,7 @@ pub fn bind_offset_ranges<'q>(
         .bind(ranges.iter().map(|range| range.partition).bind_iter())
         .bind(ranges.iter().map(|range| range.end).bind_iter())
         .bind(ranges.iter().map(|range| range.start).bind_iter())
+        .bind(ranges.iter().map(|range| range.max_timestamp).bind_iter())
 }
 
 /// Merges the offset ranges of consecutive batches, for a transaction that processes them together.
@@ -87,6 +99,7 @@ pub fn merge<'a>(batches: impl IntoIterator<Item = &'a [OffsetRange]>) -> Vec<Of
         let whole = merged.entry((&range.topic_name, range.partition)).or_insert_with(|| range.clone());
         whole.start = whole.start.min(range.start);
         whole.end = whole.end.max(range.end);
+        whole.max_timestamp = whole.max_timestamp.max(range.max_timestamp);
     }
     merged.into_values().collect()
 }
@@ -95,36 +108,31 @@ pub fn merge<'a>(batches: impl IntoIterator<Item = &'a [OffsetRange]>) -> Vec<Of
 /// messages. All messages are delivered again if nothing else advances the offsets, so the handler must recognize
 /// effects that are already stored.
 pub fn without_advance(ranges: Vec<OffsetRange>) -> Vec<OffsetRange> {
-    ranges.into_iter().map(|range| OffsetRange { end: range.start, ..range }).collect()
+    ranges.into_iter().map(|range| OffsetRange { end: range.start, max_timestamp: 0, ..range }).collect()
 }
 
-/// Returns the stored offsets of these topics.
-///
-/// # Errors
-/// Returns an error if the database fails.
-pub(crate) async fn offsets(
+/// Returns the stored checkpoints of these topics.
+pub(crate) async fn checkpoints(
     executor: impl PgExecutor<'_>,
-    topics: &[String],
-) -> Result<Vec<(String, i32, i64)>, sqlx::Error> {
-    sqlx::query_as(SELECT_OFFSETS).bind(topics).fetch_all(executor).await
+    names: &TopicNames,
+    topics: &[Topic],
+) -> Result<Checkpoints, sqlx::Error> {
+    let topics: Vec<String> = topics.iter().map(|topic| names.name(*topic)).collect();
+    let rows: Vec<(String, i32, i64, i64)> = sqlx::query_as(SELECT_OFFSETS).bind(topics).fetch_all(executor).await?;
+    let checkpoints = rows.into_iter().filter_map(|(name, partition, next_offset, max_timestamp)| {
+        Some(((names.parse(&name)?, partition), Checkpoint { next_offset, max_timestamp }))
+    });
+    Ok(checkpoints.collect())
 }
 
-/// Creates missing rows and resets offsets beyond the end of the partition.
-///
-/// An offset can be beyond the end if the broker lost its data or was replaced. The offset is then reset to the first
-/// one, `low`: duplicates are harmless because effects are idempotent, but skipped messages would be lost.
-///
-/// # Errors
-/// Returns an error if the database fails.
-pub(crate) async fn reconcile(
-    executor: impl PgExecutor<'_>,
-    topic: &str,
-    partition: i32,
-    low: i64,
-    end: i64,
-) -> Result<(), sqlx::Error> {
-    sqlx::query(RECONCILE).bind(topic).bind(partition).bind(low).bind(end).execute(executor).await?;
-    Ok(())
+/// Creates the row of a partition if it is missing.
+pub(crate) async fn create(executor: impl PgExecutor<'_>, topic: &str, partition: i32) -> Result<(), sqlx::Error> {
+    sqlx::query(CREATE).bind(topic).bind(partition).execute(executor).await.map(drop)
+}
+
+/// Moves the offset of a partition to its beginning.
+pub(crate) async fn reset(executor: impl PgExecutor<'_>, topic: &str, partition: i32) -> Result<(), sqlx::Error> {
+    sqlx::query(RESET).bind(topic).bind(partition).execute(executor).await.map(drop)
 }
 
 #[cfg(test)]
@@ -132,7 +140,14 @@ mod tests {
     use super::*;
 
     fn range(partition: i32, start: i64, end: i64) -> OffsetRange {
-        OffsetRange { topic_name: "orders.v1".to_owned(), topic: Topic::Orders, partition, start, end }
+        OffsetRange {
+            topic_name: "orders.v1".to_owned(),
+            topic: Topic::Orders,
+            partition,
+            start,
+            end,
+            max_timestamp: 0,
+        }
     }
 
     #[test]

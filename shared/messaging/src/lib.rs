@@ -1,5 +1,6 @@
 #![doc = include_str!("../README.md")]
 
+mod checkpoint;
 pub mod consumer;
 pub mod crash;
 pub mod database;

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeSet,
-    sync::{Mutex, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
 };
 
 use contracts::{
@@ -12,7 +12,7 @@ use contracts::{
 use rdkafka::message::{BorrowedHeaders, BorrowedMessage, Headers, Message as _, OwnedHeaders};
 use telemetry::{
     baggage::{BAGGAGE, Baggage},
-    context::{TRACEPARENT, TraceContext},
+    context::{TRACEPARENT, TRACESTATE, TraceContext, TraceState},
 };
 
 use crate::metric_definitions::METRICS;
@@ -21,6 +21,7 @@ use crate::metric_definitions::METRICS;
 static LOGGED_TYPES: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 /// Maximum number of logged types, because producers choose their names.
 const MAX_LOGGED_TYPES: usize = 100;
+const MAX_FAULT_BYTES: usize = 1_000;
 
 /// The reason why a message cannot be processed and becomes a dead letter.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -43,6 +44,8 @@ pub enum InvalidMessage {
 pub struct Message {
     /// The topic.
     pub topic: Topic,
+    /// The topic's name on the broker.
+    pub topic_name: Arc<str>,
     /// The partition.
     pub partition: i32,
     /// The offset.
@@ -57,6 +60,8 @@ pub struct Message {
     pub received_at: Timestamp,
     /// The trace context from the headers.
     pub trace: Option<TraceContext>,
+    /// The vendors' trace state from the headers.
+    pub trace_state: Option<TraceState>,
     /// The baggage from the headers.
     pub baggage: Option<Baggage>,
     /// The payload.
@@ -67,17 +72,19 @@ pub struct Message {
 impl Message {
     pub(crate) fn from_kafka(topic: Topic, message: &BorrowedMessage<'_>) -> Self {
         let mut event_type = None;
-        let (mut trace, mut baggage) = (None, None);
+        let (mut trace, mut trace_state, mut baggage) = (None, None, None);
         for header in message.headers().into_iter().flat_map(|headers| headers.iter()) {
             match (header.key, header.value.map(std::str::from_utf8)) {
                 ("ce_type", Some(Ok(value))) => event_type = Some(value.to_owned()),
                 (TRACEPARENT, Some(Ok(value))) => trace = value.parse().ok(),
+                (TRACESTATE, Some(Ok(value))) => trace_state = TraceState::parse([value.as_bytes()]),
                 (BAGGAGE, Some(Ok(value))) => baggage = Baggage::parse([value.as_bytes()]),
                 _ => {}
             }
         }
         Self {
             topic,
+            topic_name: message.topic().into(),
             partition: message.partition(),
             offset: message.offset(),
             key: String::from_utf8_lossy(message.key().unwrap_or_default()).into_owned(),
@@ -89,6 +96,7 @@ impl Message {
                 .unwrap_or_else(Timestamp::now),
             received_at: Timestamp::now(),
             trace,
+            trace_state,
             baggage,
             payload: message.payload().unwrap_or_default().to_vec(),
             // A dead letter keeps all headers, and it is not known yet whether this message will be one.
@@ -108,10 +116,16 @@ impl Message {
             timestamp: received_at,
             received_at,
             trace: None,
+            trace_state: None,
+            topic_name: topic.name().into(),
             baggage: None,
             payload: Vec::new(),
             headers: None,
         }
+    }
+
+    pub(crate) fn topic_partition(&self) -> crate::checkpoint::Partition {
+        (self.topic, self.partition)
     }
 
     /// Returns whether the message is an event of type `E`.
@@ -131,8 +145,12 @@ impl Message {
     /// # Errors
     /// Returns an error if the payload is not JSON or does not match `E`.
     pub fn decode<E: Event>(&self) -> Result<E, InvalidMessage> {
-        serde_json::from_slice(&self.payload)
-            .map_err(|error| InvalidMessage::InvalidPayload { event_type: E::TYPE, fault: error.to_string() })
+        serde_json::from_slice(&self.payload).map_err(|error| {
+            // The error quotes the invalid value, however long it is.
+            let mut fault = error.to_string();
+            fault.truncate(fault.floor_char_boundary(MAX_FAULT_BYTES));
+            InvalidMessage::InvalidPayload { event_type: E::TYPE, fault }
+        })
     }
 
     /// Skips the message because its event type is unknown: counts it, and logs each type once. For a message of a batch,
@@ -144,7 +162,7 @@ impl Message {
     /// Returns an error if the message has no type. It is then not an event.
     pub fn skip_unknown_type(&self) -> Result<(), InvalidMessage> {
         let event_type = self.event_type.as_deref().ok_or(InvalidMessage::MissingType)?;
-        METRICS.skipped(self.topic);
+        METRICS.skipped(self);
         // No code panics while it holds the lock.
         let mut logged = LOGGED_TYPES.lock().unwrap_or_else(PoisonError::into_inner);
         if logged.len() < MAX_LOGGED_TYPES && !logged.contains(event_type) {

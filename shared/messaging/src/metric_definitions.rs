@@ -1,15 +1,22 @@
 //! Metrics of this crate.
 
-use std::sync::LazyLock;
+use std::{
+    sync::{Arc, LazyLock},
+    time::Duration,
+};
 
-use contracts::event::Topic;
 use opentelemetry::{
-    KeyValue, global,
+    KeyValue, Value, global,
     metrics::{Counter, Gauge, Histogram, Meter, UpDownCounter},
 };
-use telemetry::metrics::DurationHistogram;
+use telemetry::{
+    context::TraceContext,
+    metrics::{DurationHistogram, DurationSeries},
+    names::messaging,
+};
 
 use crate::{
+    Message,
     consumer::lag,
     database::{self, router},
 };
@@ -18,6 +25,8 @@ pub(crate) static METRICS: LazyLock<Metrics> = LazyLock::new(Metrics::new);
 
 pub(crate) struct Metrics {
     sent: Counter<u64>,
+    consumed: Counter<u64>,
+    pub(crate) send_duration: DurationSeries,
     dead_letters: Counter<u64>,
     skipped: Counter<u64>,
     pub(crate) relay_failures: Counter<u64>,
@@ -25,7 +34,7 @@ pub(crate) struct Metrics {
     pub(crate) outbox_dwell: DurationHistogram,
     pub(crate) owned_buckets: UpDownCounter<i64>,
     pub(crate) batch_size: Histogram<u64>,
-    pub(crate) batch_duration: DurationHistogram,
+    batch_duration: DurationHistogram,
     pub(crate) batch_retries: Counter<u64>,
     pub(crate) superseded: Counter<u64>,
     pub(crate) outbox_depth: Gauge<i64>,
@@ -44,6 +53,17 @@ impl Metrics {
                 .with_description("Messages that Kafka acknowledged")
                 .with_unit("{message}")
                 .build(),
+            consumed: meter
+                .u64_counter("messaging.client.consumed.messages")
+                .with_description("Messages that a consumer processed")
+                .with_unit("{message}")
+                .build(),
+            send_duration: DurationHistogram::new(
+                &meter,
+                "messaging.client.operation.duration",
+                "Time from sending an outbox frame to its last acknowledgement",
+            )
+            .series(&[system(), operation("send")]),
             dead_letters: meter
                 .u64_counter("plumbline.dead_letters")
                 .with_description("Messages that could not be processed and went to a dead-letter topic")
@@ -103,21 +123,53 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn sent(&self, topic: Topic, count: u64) {
-        self.sent.add(count, &[destination(topic)]);
+    pub(crate) fn sent(&self, topic: String, count: u64) {
+        self.sent.add(count, &[system(), operation("send"), destination(topic)]);
     }
 
-    pub(crate) fn dead_letter(&self, topic: Topic) {
-        self.dead_letters.add(1, &[destination(topic)]);
+    pub(crate) fn consumed(&self, messages: &[Message], group: &str) {
+        for run in messages.chunk_by(|one, next| one.topic == next.topic) {
+            self.consumed.add(run.len() as u64, &processing(run[0].topic_name.clone(), group));
+        }
     }
 
-    pub(crate) fn skipped(&self, topic: Topic) {
-        self.skipped.add(1, &[destination(topic)]);
+    pub(crate) fn processed(&self, topic: Arc<str>, group: &str, duration: Duration, trace: Option<TraceContext>) {
+        self.batch_duration.series(&processing(topic, group)).record(duration, trace);
+    }
+
+    pub(crate) fn dead_letter(&self, message: &Message) {
+        self.dead_letters.add(1, &[destination(message.topic_name.clone())]);
+    }
+
+    pub(crate) fn skipped(&self, message: &Message) {
+        self.skipped.add(1, &[destination(message.topic_name.clone())]);
     }
 }
 
-fn destination(topic: Topic) -> KeyValue {
-    KeyValue::new("messaging.destination.name", topic.name())
+fn system() -> KeyValue {
+    KeyValue::new(messaging::SYSTEM, messaging::KAFKA)
+}
+
+fn operation(name: &'static str) -> KeyValue {
+    KeyValue::new(messaging::OPERATION_NAME, name)
+}
+
+fn destination(topic: impl Into<Value>) -> KeyValue {
+    KeyValue::new(messaging::DESTINATION_NAME, topic)
+}
+
+fn processing(topic: Arc<str>, group: &str) -> [KeyValue; 4] {
+    [
+        system(),
+        operation("process"),
+        destination(topic),
+        KeyValue::new(messaging::CONSUMER_GROUP_NAME, group.to_owned()),
+    ]
+}
+
+/// Returns the name of the measured pool, of which a service has one.
+pub(crate) fn pool_name() -> KeyValue {
+    KeyValue::new("db.client.connection.pool.name", "primary")
 }
 
 /// Registers the metrics of consumer lag.
@@ -147,7 +199,7 @@ fn lag(meter: &Meter) {
 fn attributes(assignment: &lag::PartitionAssignment) -> [KeyValue; 3] {
     [
         KeyValue::new("messaging.consumer.group.name", assignment.group.clone()),
-        destination(assignment.topic),
+        destination(assignment.topic.clone()),
         KeyValue::new("messaging.destination.partition.id", assignment.partition.to_string()),
     ]
 }
@@ -175,7 +227,7 @@ fn router(meter: &Meter) -> router::RouterMetrics {
 fn pool(meter: &Meter) -> database::PoolMetrics {
     database::PoolMetrics {
         count: meter
-            .u64_gauge("db.client.connection.count")
+            .i64_up_down_counter("db.client.connection.count")
             .with_description("Pool connections by state")
             .with_unit("{connection}")
             .build(),
@@ -184,6 +236,8 @@ fn pool(meter: &Meter) -> database::PoolMetrics {
             .with_description("Requests waiting for a connection")
             .with_unit("{request}")
             .build(),
-        wait: DurationHistogram::new(meter, "db.client.connection.wait_time", "Time to acquire a connection"),
+        wait: DurationHistogram::new(meter, "db.client.connection.wait_time", "Time to acquire a connection")
+            .series(&[pool_name()]),
+        reported: Default::default(),
     }
 }

@@ -1,8 +1,12 @@
 //! Reading a topic without a consumer group, for state kept in memory.
 
-use std::{collections::HashMap, thread, time::Duration};
+use std::{
+    collections::HashMap,
+    thread,
+    time::{Duration, Instant},
+};
 
-use contracts::event::Topic;
+use contracts::{Timestamp, event::Topic};
 use rdkafka::{
     ClientConfig, Message as _, Offset, TopicPartitionList,
     consumer::{BaseConsumer, Consumer},
@@ -11,7 +15,10 @@ use rdkafka::{
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::{Message, RETRY_BACKOFF, TopicNames};
+use crate::{
+    Message, RETRY_BACKOFF, TopicNames,
+    checkpoint::{self, CHECK_INTERVAL, Checkpoint, Checkpoints},
+};
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
@@ -66,15 +73,30 @@ impl Handle {
 }
 
 /// Starts a thread that reads a topic and passes every message to the callback, in order within each partition. It runs
-/// until shutdown and survives outages of Kafka.
+/// until shutdown and survives outages of Kafka. If the log is truncated or replaced, the topic is read again.
 ///
 /// # Errors
 /// Returns an error if the Kafka client rejects its configuration.
-pub fn start(config: Config, on_message: impl FnMut(Message) + Send + 'static) -> Result<Handle, KafkaError> {
+pub fn start(config: Config, mut on_message: impl FnMut(Message) + Send + 'static) -> Result<Handle, KafkaError> {
     let stop = CancellationToken::new();
     let stopped = stop.clone();
     let (reached, caught_up) = watch::channel(false);
-    let consumer: BaseConsumer = ClientConfig::new()
+    let consumer = connect(&config)?;
+    let thread = thread::Builder::new()
+        .name("kafka-tail".to_owned())
+        .stack_size(256 * 1024)
+        .spawn(move || {
+            let mut task = ReadTask { name: config.topics.name(config.topic), config, consumer, stopped };
+            while let Some(ends) = task.assign() {
+                task.read(ends, &reached, &mut on_message);
+            }
+        })
+        .expect("the process has just started and has few threads");
+    Ok(Handle { stop, caught_up, thread })
+}
+
+fn connect(config: &Config) -> Result<BaseConsumer, KafkaError> {
+    ClientConfig::new()
         .set("bootstrap.servers", &config.bootstrap)
         // librdkafka needs a group name to assign partitions, although no offset is ever committed.
         .set("group.id", config.topics.group("tail"))
@@ -87,18 +109,7 @@ pub fn start(config: Config, on_message: impl FnMut(Message) + Send + 'static) -
         .set("queued.max.messages.kbytes", "8192")
         .set("reconnect.backoff.ms", "50")
         .set("reconnect.backoff.max.ms", "1000")
-        .create()?;
-    let thread = thread::Builder::new()
-        .name("kafka-tail".to_owned())
-        .stack_size(256 * 1024)
-        .spawn(move || {
-            let mut task = ReadTask { name: config.topics.name(config.topic), config, consumer, stopped };
-            if let Some(ends) = task.assign() {
-                task.read(ends, &reached, on_message);
-            }
-        })
-        .expect("the process has just started and has few threads");
-    Ok(Handle { stop, caught_up, thread })
+        .create()
 }
 
 struct ReadTask {
@@ -152,12 +163,27 @@ impl ReadTask {
         Ok(ends)
     }
 
-    fn read(&self, mut ends: HashMap<i32, i64>, reached: &watch::Sender<bool>, mut on_message: impl FnMut(Message)) {
-        reached.send_replace(ends.is_empty());
+    /// Reads until the reader is stopped, or the log has diverged from the messages read so far.
+    fn read(
+        &mut self,
+        mut ends: HashMap<i32, i64>,
+        reached: &watch::Sender<bool>,
+        mut on_message: impl FnMut(Message),
+    ) {
+        // Messages before the start offset are never seen, but they are older than this.
+        let initial = Checkpoint { next_offset: 0, max_timestamp: Timestamp::now().unix_millis() };
+        let (mut checkpoints, mut earlier, mut checked_at) = (Checkpoints::new(), Checkpoints::new(), Instant::now());
         while !self.is_stopped() {
+            if ends.is_empty() && !*reached.borrow() {
+                reached.send_replace(true);
+            }
             match self.consumer.poll(POLL_TIMEOUT) {
                 Some(Ok(message)) => {
-                    on_message(Message::from_kafka(self.config.topic, &message));
+                    let received = Message::from_kafka(self.config.topic, &message);
+                    let checkpoint = checkpoints.entry(received.topic_partition()).or_insert(initial);
+                    checkpoint.advance(&received);
+                    earlier.entry(received.topic_partition()).or_insert(*checkpoint);
+                    on_message(received);
                     if ends.get(&message.partition()).is_some_and(|end| message.offset() + 1 >= *end) {
                         ends.remove(&message.partition());
                     }
@@ -165,10 +191,29 @@ impl ReadTask {
                 Some(Err(error)) => tracing::debug!(%error, topic = self.name, "Kafka topic reader error"),
                 None => self.remove_reached_ends(&mut ends),
             }
-            if ends.is_empty() && !*reached.borrow() {
-                reached.send_replace(true);
+            if checked_at.elapsed() > CHECK_INTERVAL {
+                match self.reconnect_if_diverged(&earlier) {
+                    Ok(true) => return,
+                    Ok(false) => earlier.clone_from(&checkpoints),
+                    Err(error) => tracing::debug!(%error, topic = self.name, "failed to check Kafka's log"),
+                }
+                checked_at = Instant::now();
             }
         }
+    }
+
+    /// Replaces the client, which knows the old log, if the log contradicts the checkpoints. Returns whether it does.
+    fn reconnect_if_diverged(&mut self, checkpoints: &Checkpoints) -> Result<bool, KafkaError> {
+        if checkpoints.is_empty()
+            || checkpoint::find_diverged(&self.config.bootstrap, &self.config.topics, checkpoints)?.is_empty()
+        {
+            return Ok(false);
+        }
+        tracing::warn!(topic = self.name, "Kafka's log was truncated or replaced; reading it again");
+        self.consumer = connect(&self.config)?;
+        // Otherwise an unread message with a timestamp in the future would contradict the checkpoints again and again.
+        self.config.start = StartOffset::Earliest;
+        Ok(true)
     }
 
     /// Removes partitions whose consumer position has reached the end. A compacted partition, or one with transaction

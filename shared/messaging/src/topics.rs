@@ -1,6 +1,9 @@
 //! Topics: their names on the broker, their creation, and the numbers of dead letters.
 
-use std::time::Duration;
+use std::{
+    thread,
+    time::{Duration, Instant},
+};
 
 use contracts::event::Topic;
 use rdkafka::{
@@ -101,7 +104,14 @@ fn new_topic<'a>(topic: Topic, name: &'a str, topics: &TopicNames) -> NewTopic<'
     let dead_letters = name == topics.dead_letter_name(topic);
     let partitions = if dead_letters { 1 } else { i32::from(topic.partitions()) };
     let new = NewTopic::new(name, partitions, TopicReplication::Fixed(-1)).set("retention.ms", "-1");
-    if topic.compacted() && !dead_letters { new.set("cleanup.policy", "compact") } else { new }
+    if dead_letters {
+        // A dead letter is larger than its original, which may have been at the broker's limit.
+        new.set("max.message.bytes", "4194304")
+    } else if topic.compacted() {
+        new.set("cleanup.policy", "compact")
+    } else {
+        new
+    }
 }
 
 /// Returns the number of messages in each dead-letter topic. Blocks for up to 10 s per topic.
@@ -113,10 +123,40 @@ pub fn dead_letter_counts(bootstrap: &str, topics: &TopicNames) -> Result<Vec<(T
     Topic::ALL
         .into_iter()
         .map(|topic| {
-            let (low, high) = consumer.fetch_watermarks(&topics.dead_letter_name(topic), 0, REQUEST_TIMEOUT)?;
+            let (low, high) = watermarks(&consumer, &topics.dead_letter_name(topic))?;
             Ok((topic, high - low))
         })
         .collect()
+}
+
+/// Returns the first offset and the end of a topic with one partition. Waits for the leader of a topic that is new, or
+/// whose broker has just started.
+fn watermarks(client: &BaseConsumer, topic: &str) -> Result<(i64, i64), KafkaError> {
+    use RDKafkaErrorCode::{LeaderNotAvailable, NotLeaderForPartition};
+    let (started_at, mut backoff) = (Instant::now(), crate::RETRY_BACKOFF);
+    loop {
+        match client.fetch_watermarks(topic, 0, REQUEST_TIMEOUT) {
+            Err(KafkaError::MetadataFetch(LeaderNotAvailable | NotLeaderForPartition))
+                if started_at.elapsed() < REQUEST_TIMEOUT =>
+            {
+                thread::sleep(backoff.next_delay())
+            }
+            result => return result,
+        }
+    }
+}
+
+/// Returns the number of messages ever written to a topic. Blocks.
+///
+/// # Errors
+/// Returns an error if Kafka is unavailable or the topic does not exist.
+pub fn message_count(bootstrap: &str, topics: &TopicNames, topic: Topic) -> Result<i64, KafkaError> {
+    let client: BaseConsumer = ClientConfig::new().set("bootstrap.servers", bootstrap).create()?;
+    let (name, timeout) = (topics.name(topic), Duration::from_secs(2));
+    let metadata = client.fetch_metadata(Some(&name), timeout)?;
+    let partitions = metadata.topics().first().map_or(0, |topic| topic.partitions().len());
+    // An unknown topic has no partitions; asking for the first one returns the error.
+    (0..partitions.max(1) as i32).map(|partition| Ok(client.fetch_watermarks(&name, partition, timeout)?.1)).sum()
 }
 
 #[cfg(test)]

@@ -20,29 +20,47 @@ use crate::Message;
 
 /// Starts the producer span of an event. It ends when Kafka acknowledges the message. `outbox` is how long the message
 /// has waited in the outbox.
-pub(crate) fn start_send_span(topic: Topic, key: &str, parent: TraceContext, outbox: Duration) -> Span {
+pub(crate) fn start_send_span(
+    topic: Topic,
+    destination: &str,
+    key: &str,
+    parent: TraceContext,
+    outbox: Duration,
+) -> Span {
     let name = match topic {
         Topic::Orders => "send orders.v1",
         Topic::Stock => "send stock.v1",
         Topic::Catalog => "send catalog.v1",
     };
-    start_producer_span(name, topic, key, parent, outbox)
+    start_producer_span(name, destination, key, parent, outbox)
 }
 
 /// Starts the producer span of a dead letter.
-pub(crate) fn start_dead_letter_span(topic: Topic, key: &str, parent: TraceContext, outbox: Duration) -> Span {
+pub(crate) fn start_dead_letter_span(
+    topic: Topic,
+    destination: &str,
+    key: &str,
+    parent: TraceContext,
+    outbox: Duration,
+) -> Span {
     let name = match topic {
         Topic::Orders => "send orders.v1.dlq",
         Topic::Stock => "send stock.v1.dlq",
         Topic::Catalog => "send catalog.v1.dlq",
     };
-    start_producer_span(name, topic, key, parent, outbox)
+    start_producer_span(name, destination, key, parent, outbox)
 }
 
-fn start_producer_span(name: &'static str, topic: Topic, key: &str, parent: TraceContext, outbox: Duration) -> Span {
+fn start_producer_span(
+    name: &'static str,
+    destination: &str,
+    key: &str,
+    parent: TraceContext,
+    outbox: Duration,
+) -> Span {
     let mut span = spans::producer(name).parent(parent).start();
     if span.is_recording() {
-        set_kafka_attributes(&mut span, topic, "send");
+        set_kafka_attributes(&mut span, destination, "send");
         span.set(messaging::KAFKA_MESSAGE_KEY, key);
         span.set(wait::OUTBOX, outbox);
     }
@@ -57,14 +75,6 @@ pub fn start_process_span(message: &Message, received_at: Timestamp) -> Option<S
     Some(span)
 }
 
-/// Records spans for redelivered messages that were already processed, as after a crash before the offsets were
-/// committed.
-pub(crate) fn record_redelivered<'a>(messages: impl IntoIterator<Item = &'a Message>) {
-    for mut span in messages.into_iter().filter_map(|message| start_process_span(message, message.received_at)) {
-        span.set(plumbline::OUTCOME, "skipped");
-    }
-}
-
 fn start_consumer_span(message: &Message, started_at: Timestamp) -> Option<Span> {
     let parent = message.trace.filter(|trace| trace.is_sampled())?;
     let name = match message.topic {
@@ -74,9 +84,10 @@ fn start_consumer_span(message: &Message, started_at: Timestamp) -> Option<Span>
     };
     let mut span = spans::consumer(name).parent(parent).started_at(system_time(started_at)).start();
     if span.is_recording() {
-        set_kafka_attributes(&mut span, message.topic, "process");
+        set_kafka_attributes(&mut span, &message.topic_name, "process");
         span.set(messaging::DESTINATION_PARTITION_ID, &partition(message.partition));
         span.set(messaging::KAFKA_OFFSET, message.offset);
+        span.set_trace_state(message.trace_state.as_ref());
         span.set_baggage(message.baggage.as_ref());
         if message.topic != Topic::Catalog {
             span.set(plumbline::ORDER_ID, &message.key);
@@ -85,11 +96,11 @@ fn start_consumer_span(message: &Message, started_at: Timestamp) -> Option<Span>
     Some(span)
 }
 
-fn set_kafka_attributes(span: &mut Span, topic: Topic, operation: &str) {
+fn set_kafka_attributes(span: &mut Span, destination: &str, operation: &str) {
     span.set(messaging::SYSTEM, messaging::KAFKA);
     span.set(messaging::OPERATION_NAME, operation);
     span.set(messaging::OPERATION_TYPE, operation);
-    span.set(messaging::DESTINATION_NAME, topic.name());
+    span.set(messaging::DESTINATION_NAME, destination);
 }
 
 /// The number of failed attempts and the time of the last.
@@ -130,7 +141,7 @@ impl BatchSpans {
                 Topic::Catalog => "batch catalog.v1",
             };
             let mut span = spans::internal(name).linked_to(contexts).start();
-            set_kafka_attributes(&mut span, topic, "process");
+            set_kafka_attributes(&mut span, &received[0].topic_name, "process");
             span.set(messaging::CONSUMER_GROUP_NAME, group);
             span.set(messaging::BATCH_MESSAGE_COUNT, received.len() as i64);
             span

@@ -50,9 +50,25 @@ impl CommonConfig {
         let topic_prefix =
             env.optional("PLUMBLINE_TOPIC_PREFIX", String::new(), "prefix of all topic and consumer group names");
         let coordination = CoordinationConfig::read(env, &instance);
-        let http = HttpConfig { listen, workers, drain: Duration::from_secs(drain), operator_token };
+        let allowed_origins = read_origins(env);
+        let http = HttpConfig { listen, allowed_origins, workers, drain: Duration::from_secs(drain), operator_token };
         Some(Self { http, instance, kafka_bootstrap, topic_prefix, coordination })
     }
+}
+
+fn read_origins(env: &mut EnvReader) -> Vec<String> {
+    let name = "PLUMBLINE_ALLOWED_ORIGINS";
+    let list =
+        env.optional(name, String::new(), "origins whose pages may call the service (CORS), comma-separated, or *");
+    let origins = list.split(',').map(|origin| origin.trim().trim_end_matches('/').to_ascii_lowercase());
+    let origins: Vec<_> = origins.filter(|origin| !origin.is_empty()).collect();
+    if !origins
+        .iter()
+        .all(|origin| origin == "*" || origin.split_once("://").is_some_and(|(_, host)| !host.contains(['/', '*'])))
+    {
+        env.error(format!("{name}={list}: expected origins such as http://localhost:3000, or *"));
+    }
+    origins
 }
 
 /// Includes the hostname, because processes in different containers can have the same id.
@@ -73,6 +89,8 @@ pub struct HttpConfig {
     pub drain: Duration,
     /// Bearer token for operator requests, such as stock adjustments.
     pub operator_token: Option<Secret>,
+    /// Origins whose pages may call the service (CORS); `*` allows all.
+    pub allowed_origins: Vec<String>,
 }
 
 /// Coordinators, and how this instance registers with them.

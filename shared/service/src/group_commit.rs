@@ -173,7 +173,7 @@ impl<R, T, E: RequestError> PendingRequest<R, T, E> {
     ) {
         if let Some(span) = &mut self.span {
             span.set(wait::COMMIT_QUEUE, commit.started_at - self.queued_at);
-            span.set(db::OPERATION_BATCH_SIZE, commit.requests as i64);
+            span.set(plumbline::BATCH_SIZE, commit.requests as i64);
             span.set(plumbline::ORDER_ID, &order_id.to_string());
             span.set(plumbline::OUTCOME, outcome);
             if commit.failures > 0 {
@@ -247,7 +247,7 @@ pub fn start_spans<R, T, E: RequestError>(
     }
     .start();
     span.set(db::SYSTEM_NAME, db::POSTGRESQL);
-    span.set(db::OPERATION_BATCH_SIZE, batch.len() as i64);
+    span.set(plumbline::BATCH_SIZE, batch.len() as i64);
     Some(span)
 }
 

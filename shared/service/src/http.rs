@@ -2,6 +2,7 @@
 
 use std::{io, net::SocketAddr, time::Duration};
 
+use actix_cors::Cors;
 use actix_web::{
     App, FromRequest, Handler, HttpRequest, HttpResponse, HttpServer, Responder, Route,
     dev::{AppService, HttpServiceFactory, ServerHandle},
@@ -9,7 +10,7 @@ use actix_web::{
         Method,
         header::{self, ALLOW, HeaderValue},
     },
-    middleware::from_fn,
+    middleware::{Condition, from_fn},
     web::{self, Data, PayloadConfig, ServiceConfig},
 };
 use telemetry::metrics::Exposition;
@@ -62,9 +63,11 @@ where
 {
     let health = Data::new(health.clone());
     let token = Data::new(OperatorToken(config.operator_token.clone()));
+    let origins = config.allowed_origins.clone();
     let server = HttpServer::new(move || {
         App::new()
             .wrap(from_fn(instrument_request))
+            .wrap(Condition::new(!origins.is_empty(), cors(origins.clone())))
             .app_data(health.clone())
             .app_data(token.clone())
             .app_data(PayloadConfig::new(MAX_BYTES))
@@ -87,6 +90,15 @@ where
     Ok(Server { address, handle, task: tokio::spawn(server) })
 }
 
+fn cors(origins: Vec<String>) -> Cors {
+    Cors::default()
+        .allowed_origin_fn(move |origin, _| origins.iter().any(|allowed| allowed == "*" || origin == allowed))
+        .allow_any_method()
+        .allow_any_header()
+        .expose_any_header()
+        .max_age(600)
+}
+
 async fn metrics(request: HttpRequest) -> HttpResponse {
     let accept = request.headers().get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
     let Exposition { content_type, text } = telemetry::metrics::exposition(accept);
@@ -105,7 +117,7 @@ impl Resource {
         Self { path, routes: Vec::new() }
     }
 
-    /// Sets the handler for GET.
+    /// Sets the handler for GET and HEAD.
     pub fn get<F, Args>(self, handler: F) -> Self
     where
         F: Handler<Args>,
@@ -158,7 +170,12 @@ impl Resource {
 
 impl HttpServiceFactory for Resource {
     fn register(self, config: &mut AppService) {
-        let allowed = self.routes.iter().map(|(method, _)| method.as_str()).collect::<Vec<_>>().join(", ");
+        let allowed = self
+            .routes
+            .iter()
+            .map(|(method, _)| if method == Method::GET { "GET, HEAD" } else { method.as_str() })
+            .collect::<Vec<_>>()
+            .join(", ");
         let allow = HeaderValue::from_str(&allowed).expect("method names are valid header values");
         let reject = move || {
             let detail = format!("method not allowed; allowed: {allowed}");

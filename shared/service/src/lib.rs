@@ -22,4 +22,4 @@ pub use http::Resource;
 /// order. With the C library's allocator, the order service spent a third of its processor time on them.
 pub use mimalloc::MiMalloc as Allocator;
 pub use retry::retry_until_available;
-pub use run::{Application, run};
+pub use run::{Application, raise_open_file_limit, run};

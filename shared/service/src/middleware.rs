@@ -26,7 +26,7 @@ use futures::{
 use opentelemetry::KeyValue;
 use telemetry::{
     baggage::{BAGGAGE, Baggage},
-    context::{PropagatedContext, TRACEPARENT, TraceContext},
+    context::{PropagatedContext, TRACEPARENT, TRACESTATE, TraceContext, TraceState},
     logs,
     metrics::DurationSeries,
     names,
@@ -65,68 +65,85 @@ impl From<Infallible> for ApiError {
 pub struct DecisionWait(pub Duration);
 
 pub(crate) async fn instrument_request(
-    request: ServiceRequest,
+    mut request: ServiceRequest,
     next: Next<impl MessageBody + 'static>,
 ) -> Result<ServiceResponse<BoxBody>, Error> {
     let started_at = Instant::now();
-    let in_flight = InFlightGuard::new();
-    let baggage = baggage(&request);
-    let mut span = start_span(&request, baggage.as_ref());
-    request.extensions_mut().insert(RequestContext(PropagatedContext { trace: span.context(), baggage }));
+    // Known before the handler runs, because the request is lost if it panics.
+    let (method, route) = (method_attribute(request.method()), request.match_pattern());
+    let in_flight = InFlightGuard::new(method);
+    let caller = caller_context(&request);
+    let mut span = start_span(&request, route.as_deref(), &caller);
+    request.extensions_mut().insert(RequestContext(PropagatedContext { trace: span.context(), ..caller }));
+    if request.method() == Method::HEAD {
+        // The connection remembers the method, and omits the body of the response.
+        request.head_mut().method = Method::GET;
+    }
     // Adds the request's trace to log records.
     let response = logs::with_trace_async(span.context(), next.call(request));
     let result = AssertUnwindSafe(response).catch_unwind().await;
     drop(in_flight);
-    match result {
-        Ok(Ok(response)) => {
-            let mut response = with_problem_body(response.map_into_boxed_body());
-            set_trace_response(&mut response, &span);
-            finish(&response, started_at, &mut span);
-            Ok(response)
+    // The panic hook has logged the message and location.
+    let result = result.unwrap_or_else(|_| Err(ApiError::new(ProblemKind::Internal, "internal error").into()));
+    let mut result = result.map(|response| with_problem_body(response.map_into_boxed_body()));
+    let status = match &mut result {
+        Ok(response) => {
+            set_trace_headers(response, &span);
+            if let Some(DecisionWait(wait)) = response.response().extensions().get() {
+                span.set(names::wait::DECISION, *wait);
+            }
+            response.status()
         }
-        Ok(Err(error)) => {
-            record_error(&error, started_at, &mut span);
-            Err(error)
+        Err(error) => {
+            span.fail("panic", error);
+            error.as_response_error().status_code()
         }
-        Err(_) => {
-            // The panic hook has logged the message and location.
-            let error = ApiError::new(ProblemKind::Internal, "internal error").into();
-            record_error(&error, started_at, &mut span);
-            Err(error)
-        }
-    }
-}
-
-/// Adds the `traceresponse` header, if the trace is recorded. The header is a draft of Trace Context Level 3:
-/// <https://w3c.github.io/trace-context/#traceresponse-header>.
-fn set_trace_response(response: &mut ServiceResponse<BoxBody>, span: &Span) {
-    let Some(context) = span.context().filter(|context| context.is_sampled()) else { return };
-    if let Ok(value) = HeaderValue::from_str(context.to_header().as_str()) {
-        response.headers_mut().insert(HeaderName::from_static("traceresponse"), value);
-    }
-}
-
-/// Records a request that ended with an error. Its route is unknown, because actix drops the request.
-fn record_error(error: &Error, started_at: Instant, span: &mut Span) {
-    let status = error.as_response_error().status_code();
+    };
     span.set(names::http::RESPONSE_STATUS_CODE, i64::from(status.as_u16()));
-    span.fail("panic", error);
-    record(&Method::default(), NO_ROUTE.to_owned(), status, started_at, span);
+    if status.is_server_error() {
+        span.fail("server_error", &status);
+    }
+    record(method, route.unwrap_or_else(|| NO_ROUTE.to_owned()), status, started_at, &span);
+    result
 }
 
-fn baggage(request: &ServiceRequest) -> Option<Baggage> {
-    Baggage::parse(request.headers().get_all(BAGGAGE).map(HeaderValue::as_bytes))
+/// Names a recorded trace in `Server-Timing`, as the draft of Trace Context Level 3 does, and in its predecessor
+/// `traceresponse`.
+fn set_trace_headers(response: &mut ServiceResponse<BoxBody>, span: &Span) {
+    let Some(context) = span.context().filter(|context| context.is_sampled()) else { return };
+    for (name, value) in [("traceresponse", context.to_string()), ("server-timing", format!("trace;desc={context}"))] {
+        if let Ok(value) = HeaderValue::try_from(value) {
+            response.headers_mut().append(HeaderName::from_static(name), value);
+        }
+    }
 }
 
-fn start_span(request: &ServiceRequest, baggage: Option<&Baggage>) -> Span {
-    let parent = request.headers().get(TRACEPARENT).and_then(|value| TraceContext::from_header(value.as_bytes()).ok());
-    // The route is known only after routing; `finish` sets the name.
-    let mut span = spans::server("HTTP").parent(parent).start();
+fn caller_context(request: &ServiceRequest) -> PropagatedContext {
+    let values = |name| request.headers().get_all(name).map(HeaderValue::as_bytes);
+    let trace = values(TRACEPARENT).next().and_then(|value| TraceContext::from_header(value).ok());
+    PropagatedContext {
+        trace,
+        trace_state: trace.and_then(|_| TraceState::parse(values(TRACESTATE))),
+        baggage: Baggage::parse(values(BAGGAGE)),
+    }
+}
+
+fn start_span(request: &ServiceRequest, route: Option<&str>, caller: &PropagatedContext) -> Span {
+    let mut span = spans::server("HTTP").parent(caller.trace).start();
     if span.is_recording() {
-        span.set(names::http::REQUEST_METHOD, method_attribute(request.method()));
+        let method = method_attribute(request.method());
+        span.rename(format!("{method} {}", route.unwrap_or(NO_ROUTE)));
+        span.set(names::http::REQUEST_METHOD, method);
         span.set(names::http::URL_PATH, request.path());
         span.set(names::http::URL_SCHEME, "http");
-        span.set_baggage(baggage);
+        if let Some(route) = route {
+            span.set(names::http::ROUTE, route);
+        }
+        if let Some(query) = request.uri().query() {
+            span.set(names::http::URL_QUERY, query);
+        }
+        span.set_trace_state(caller.trace_state.as_ref());
+        span.set_baggage(caller.baggage.as_ref());
     }
     span
 }
@@ -143,36 +160,21 @@ fn with_problem_body(response: ServiceResponse<BoxBody>) -> ServiceResponse<BoxB
     ServiceResponse::new(request, error.error_response())
 }
 
-fn finish(response: &ServiceResponse<BoxBody>, started_at: Instant, span: &mut Span) {
-    let status = response.status();
-    let route = response.request().match_pattern().unwrap_or_else(|| NO_ROUTE.to_owned());
-    if span.is_recording() {
-        span.rename(format!("{} {route}", method_attribute(response.request().method())));
-        span.set(names::http::ROUTE, &route);
-        span.set(names::http::RESPONSE_STATUS_CODE, i64::from(status.as_u16()));
-        if let Some(DecisionWait(wait)) = response.response().extensions().get() {
-            span.set(names::wait::DECISION, *wait);
-        }
-        if status.is_server_error() {
-            span.fail("server_error", &status);
-        }
-    }
-    record(response.request().method(), route, status, started_at, span);
-}
-
 /// Records the duration. Each thread caches the metric series by method, route and status.
-fn record(method: &Method, route: String, status: StatusCode, started_at: Instant, span: &Span) {
-    type SeriesByRoute = HashMap<(Method, String, u16), DurationSeries>;
+fn record(method: &'static str, route: String, status: StatusCode, started_at: Instant, span: &Span) {
+    type SeriesByRoute = HashMap<(&'static str, String, u16), DurationSeries>;
     thread_local!(static SERIES: RefCell<SeriesByRoute> = RefCell::default());
     SERIES.with_borrow_mut(|series| {
-        let key = (method.clone(), route, status.as_u16());
+        let key = (method, route, status.as_u16());
         if !series.contains_key(&key) {
-            let attributes = [
-                KeyValue::new(names::http::REQUEST_METHOD, method_attribute(method)),
+            let mut attributes = vec![
+                KeyValue::new(names::http::REQUEST_METHOD, method),
                 KeyValue::new(names::http::ROUTE, key.1.clone()),
                 KeyValue::new(names::http::RESPONSE_STATUS_CODE, i64::from(status.as_u16())),
                 KeyValue::new(names::http::URL_SCHEME, "http"),
             ];
+            attributes
+                .extend(status.is_server_error().then(|| KeyValue::new(names::ERROR_TYPE, status.as_str().to_owned())));
             if series.len() > 1_000 {
                 series.clear();
             }
@@ -205,19 +207,21 @@ pub(crate) fn requests_in_flight() -> u32 {
 }
 
 /// Counts a request as in flight until dropped, also if its connection breaks.
-struct InFlightGuard;
+struct InFlightGuard([KeyValue; 2]);
 
 impl InFlightGuard {
-    fn new() -> Self {
-        METRICS.in_flight.add(1, &[]);
+    fn new(method: &'static str) -> Self {
+        let attributes =
+            [KeyValue::new(names::http::REQUEST_METHOD, method), KeyValue::new(names::http::URL_SCHEME, "http")];
+        METRICS.in_flight.add(1, &attributes);
         IN_FLIGHT.fetch_add(1, Ordering::Relaxed);
-        Self
+        Self(attributes)
     }
 }
 
 impl Drop for InFlightGuard {
     fn drop(&mut self) {
-        METRICS.in_flight.add(-1, &[]);
+        METRICS.in_flight.add(-1, &self.0);
         IN_FLIGHT.fetch_sub(1, Ordering::Relaxed);
     }
 }

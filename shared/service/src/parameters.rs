@@ -110,8 +110,8 @@ pub fn parse_path<T: FromStr<Err: Display>>(name: &'static str, text: &str) -> R
     })
 }
 
-/// Extractor for `Prefer: wait=N`: how long the client waits for the final status. Ignores other preferences, as the
-/// RFC requires.
+/// Extractor for `Prefer: wait=N`: how long the client waits for the final status. A longer wait than the maximum
+/// is shortened. Other and malformed preferences are ignored, as RFC 7240 requires.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PreferWait(pub Option<Duration>);
 
@@ -121,26 +121,21 @@ impl FromRequest for PreferWait {
 
     fn from_request(request: &HttpRequest, _: &mut Payload) -> Self::Future {
         let values = request.headers().get_all("Prefer").filter_map(|value| value.to_str().ok());
-        ready(parse_wait(values).map(Self).map_err(|error| ApiError::invalid(vec![error])))
+        ready(Ok(Self(parse_wait(values))))
     }
 }
 
-fn parse_wait<'a>(values: impl Iterator<Item = &'a str>) -> Result<Option<Duration>, ValidationError> {
+fn parse_wait<'a>(values: impl Iterator<Item = &'a str>) -> Option<Duration> {
     for preference in values.flat_map(|value| value.split(',')) {
         let preference = preference.split(';').next().unwrap_or_default();
         let (name, value) = preference.split_once('=').unwrap_or((preference, ""));
         if name.trim().eq_ignore_ascii_case("wait") {
             let value = value.trim().trim_matches('"');
-            return match value.parse::<u64>() {
-                Ok(seconds) if seconds <= MAX_WAIT_SECONDS => Ok(Some(Duration::from_secs(seconds))),
-                _ => Err(ValidationError::in_parameter(
-                    "Prefer",
-                    format!("wait must be from 0 to {MAX_WAIT_SECONDS} seconds, not {value:?}"),
-                )),
-            };
+            let is_number = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit());
+            return is_number.then(|| Duration::from_secs(value.parse().unwrap_or(u64::MAX).min(MAX_WAIT_SECONDS)));
         }
     }
-    Ok(None)
+    None
 }
 
 /// Extractor that requires the operator token (`Authorization: Bearer`, RFC 6750). Must be an endpoint's first
@@ -200,10 +195,13 @@ mod tests {
 
     #[test]
     fn wait_is_found_among_other_preferences() {
-        assert_eq!(parse_wait(["respond-async, wait=10"].into_iter()), Ok(Some(Duration::from_secs(10))));
-        assert_eq!(parse_wait(["return=minimal"].into_iter()), Ok(None));
-        assert_eq!(parse_wait(["return=minimal", "Wait = \"3\""].into_iter()), Ok(Some(Duration::from_secs(3))));
-        assert!(parse_wait(["wait=31"].into_iter()).is_err());
-        assert!(parse_wait(["wait"].into_iter()).is_err());
+        let seconds = |values: &[&str]| parse_wait(values.iter().copied()).map(|wait| wait.as_secs());
+        assert_eq!(seconds(&["respond-async, wait=10"]), Some(10));
+        assert_eq!(seconds(&["return=minimal", "Wait = \"3\""]), Some(3));
+        assert_eq!(seconds(&["wait=60"]), Some(30));
+        assert_eq!(seconds(&["wait=99999999999999999999999"]), Some(30));
+        for ignored in ["return=minimal", "wait", "wait=-1", "wait=soon"] {
+            assert_eq!(seconds(&[ignored]), None, "{ignored}");
+        }
     }
 }

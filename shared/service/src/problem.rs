@@ -45,6 +45,8 @@ problem_kinds! {
     Conflict = 409, "conflict", "Conflict with the current state";
     /// Order lines exceed the available stock.
     InsufficientStock = 409, "insufficient-stock", "Insufficient stock";
+    /// A price differs from the one that the caller expects.
+    PriceChanged = 409, "price-changed", "Price differs from the expected price";
     /// The body is too large.
     TooLarge = 413, "too-large", "Body too large";
     /// The content type is not JSON.
@@ -87,6 +89,11 @@ impl ApiError {
             n => format!("the request has {n} errors; see errors"),
         };
         Self { errors, ..Self::new(ProblemKind::InvalidRequest, detail) }
+    }
+
+    /// Adds the locations of errors in the request.
+    pub fn with_errors(self, errors: Vec<ValidationError>) -> Self {
+        Self { errors, ..self }
     }
 
     /// Creates a 404.

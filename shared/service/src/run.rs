@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, error::Error, process::ExitCode, time::Duration};
 
+use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use telemetry::{TelemetryConfig, baggage};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -10,6 +11,11 @@ use crate::env::{EnvReader, Variable};
 
 /// Time limit for exporting the last telemetry at shutdown.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Enough open files for the largest load run. Each connection needs one.
+const OPEN_FILES: u64 = 65_536;
+/// Below this limit, a thousand connections leave no file for the database.
+const MIN_OPEN_FILES: u64 = 2_048;
 
 /// A service that runs as a process.
 pub trait Application {
@@ -80,6 +86,13 @@ pub fn run<A: Application>() -> ExitCode {
     }
 }
 
+/// Raises the soft limit of open files, usually 1,024, as far as needed and allowed. Returns the limit if it is known.
+pub fn raise_open_file_limit() -> Option<u64> {
+    let (soft, hard) = getrlimit(Resource::RLIMIT_NOFILE).ok()?;
+    let wanted = OPEN_FILES.clamp(soft, hard);
+    Some(setrlimit(Resource::RLIMIT_NOFILE, wanted, hard).map_or(soft, |()| wanted))
+}
+
 /// Reads the service's configuration and the telemetry options of all services.
 fn configure<A: Application>(env: &mut EnvReader) -> Option<(A::Config, TelemetryConfig)> {
     let log_filter = env.optional("PLUMBLINE_LOG", Default::default(), "log filter, for example debug");
@@ -99,6 +112,9 @@ fn configure<A: Application>(env: &mut EnvReader) -> Option<(A::Config, Telemetr
 
 async fn run_until_signal<A: Application>(config: A::Config, telemetry: TelemetryConfig) -> Result<(), Box<dyn Error>> {
     let telemetry = telemetry::init(telemetry)?;
+    if let Some(limit) = raise_open_file_limit().filter(|limit| *limit < MIN_OPEN_FILES) {
+        tracing::warn!(limit, "few open files are allowed, which limits connections; raise the limit with ulimit -n");
+    }
     let stop = CancellationToken::new();
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let token = stop.clone();

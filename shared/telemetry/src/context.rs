@@ -1,13 +1,16 @@
 //! The W3C Trace Context (Level 2) `traceparent` header.
 
-use std::{fmt, str::FromStr};
+use std::{fmt, str::FromStr, sync::Arc};
 
-use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId, TraceState};
+use opentelemetry::trace::{SpanContext, SpanId, TraceFlags, TraceId};
 
 use crate::baggage::Baggage;
 
 /// Name of the HTTP and Kafka header that carries a [`TraceContext`].
 pub const TRACEPARENT: &str = "traceparent";
+
+/// Name of the HTTP and Kafka header that carries a [`TraceState`].
+pub const TRACESTATE: &str = "tracestate";
 
 /// Length of a version 00 `traceparent` in bytes.
 pub const LENGTH: usize = 55;
@@ -19,8 +22,7 @@ const RANDOM: u8 = 0b10;
 
 /// A W3C trace context.
 ///
-/// Small and `Copy`, because every request, outbox message and Kafka record carries one. `tracestate`, which the
-/// specification allows participants to drop, is not propagated.
+/// Small and `Copy`, because every request, outbox message and Kafka record carries one.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct TraceContext {
     trace_id: TraceId,
@@ -28,18 +30,47 @@ pub struct TraceContext {
     flags: u8,
 }
 
+/// The `tracestate` of other tracing systems, which is passed on unchanged.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TraceState(Arc<str>);
+
+impl TraceState {
+    /// Limits of the specification. A member is a key and a value of up to 256 characters each.
+    const MAX_MEMBERS: usize = 32;
+    const MAX_MEMBER_LENGTH: usize = 513;
+
+    /// Joins `tracestate` headers and drops malformed and excess members. Returns `None` if no member remains.
+    pub fn parse<'a>(headers: impl IntoIterator<Item = &'a [u8]>) -> Option<Self> {
+        let is_valid = |member: &&str| {
+            member.len() <= Self::MAX_MEMBER_LENGTH
+                && member.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+                && member.split_once('=').is_some_and(|(key, value)| !key.is_empty() && !value.is_empty())
+        };
+        let members = headers.into_iter().flat_map(std::str::from_utf8).flat_map(|header| header.split(','));
+        let members: Vec<&str> = members.map(str::trim).filter(is_valid).take(Self::MAX_MEMBERS).collect();
+        (!members.is_empty()).then(|| Self(members.join(",").into()))
+    }
+
+    /// Returns the header value.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
 /// The trace context and baggage passed on with a request or message.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PropagatedContext {
     /// The trace context, if there is one.
     pub trace: Option<TraceContext>,
+    /// The caller's trace state, if there is any.
+    pub trace_state: Option<TraceState>,
     /// The caller's baggage, if there is any.
     pub baggage: Option<Baggage>,
 }
 
 impl From<Option<TraceContext>> for PropagatedContext {
     fn from(trace: Option<TraceContext>) -> Self {
-        Self { trace, baggage: None }
+        Self { trace, ..Self::default() }
     }
 }
 
@@ -112,6 +143,11 @@ impl TraceContext {
         Self { trace_id, span_id, flags: RANDOM | u8::from(sampled) }
     }
 
+    /// Takes the flag `random-trace-id` from the parent, because only the creator of the trace ID may set it.
+    pub(crate) fn below(self, parent: Option<Self>) -> Self {
+        parent.map_or(self, |parent| Self { flags: self.flags & (parent.flags | !RANDOM), ..self })
+    }
+
     /// Returns the flags as the header and OTLP encode them.
     pub(crate) fn flags(self) -> u8 {
         self.flags
@@ -134,7 +170,7 @@ impl TraceContext {
 
     /// Converts to an OpenTelemetry span context, marked as remote.
     pub fn to_span_context(self) -> SpanContext {
-        SpanContext::new(self.trace_id, self.span_id, TraceFlags::new(self.flags), true, TraceState::NONE)
+        SpanContext::new(self.trace_id, self.span_id, TraceFlags::new(self.flags), true, Default::default())
     }
 }
 
@@ -262,5 +298,22 @@ mod tests {
         let later = "42-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-ff-more";
         let context: TraceContext = later.parse().unwrap();
         assert_eq!(context.to_string(), "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-03");
+    }
+
+    #[test]
+    fn the_random_flag_is_inherited() {
+        for (flags, expected) in [("01", 1), ("03", 3)] {
+            let parent: TraceContext =
+                format!("00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-{flags}").parse().unwrap();
+            assert_eq!(TraceContext::new(parent.trace_id(), 1.into(), true).below(Some(parent)).flags(), expected);
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn a_trace_state_keeps_its_valid_members(noise in "[^=]{0,20}", member in "[a-z]{1,9}=[a-z:;]{1,9}") {
+            let state = TraceState::parse([format!("{noise}, {member} ,").as_bytes(), b"b=2"]).unwrap();
+            assert_eq!(state.as_str(), format!("{member},b=2"));
+        }
     }
 }

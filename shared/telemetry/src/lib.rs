@@ -5,6 +5,7 @@ pub mod baggage;
 pub mod context;
 pub mod export;
 pub mod logs;
+mod metric_definitions;
 pub mod metrics;
 pub mod names;
 mod protobuf;

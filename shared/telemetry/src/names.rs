@@ -19,6 +19,8 @@ pub mod http {
     pub const RESPONSE_STATUS_CODE: AttributeKey<i64> = AttributeKey::new("http.response.status_code");
     /// Request path without the query.
     pub const URL_PATH: AttributeKey<str> = AttributeKey::new("url.path");
+    /// The query string, without the question mark.
+    pub const URL_QUERY: AttributeKey<str> = AttributeKey::new("url.query");
     /// Full URL of a request to another service.
     pub const URL_FULL: AttributeKey<str> = AttributeKey::new("url.full");
     /// `http`.
@@ -65,8 +67,6 @@ pub mod db {
     pub const POSTGRESQL: &str = "postgresql";
     /// Short form of the statement: `INSERT orders`.
     pub const QUERY_SUMMARY: AttributeKey<str> = AttributeKey::new("db.query.summary");
-    /// Number of rows of a statement, or of orders in a transaction.
-    pub const OPERATION_BATCH_SIZE: AttributeKey<i64> = AttributeKey::new("db.operation.batch.size");
 }
 
 /// RPC attributes: <https://opentelemetry.io/docs/specs/semconv/rpc/> (development).
@@ -91,7 +91,7 @@ pub mod rpc {
 
 /// Resource attributes of a process.
 pub mod resource {
-    /// `plumbline-order`.
+    /// `order`.
     pub const SERVICE_NAME: &str = "service.name";
     /// `plumbline` for all services.
     pub const SERVICE_NAMESPACE: &str = "service.namespace";
@@ -149,6 +149,8 @@ pub mod plumbline {
     pub const OUTCOME: AttributeKey<str> = AttributeKey::new("plumbline.outcome");
     /// Number of failed attempts before this one.
     pub const RETRIES: AttributeKey<i64> = AttributeKey::new("plumbline.retries");
+    /// Number of orders or reservations in a transaction.
+    pub const BATCH_SIZE: AttributeKey<i64> = AttributeKey::new("plumbline.batch.size");
     /// Histogram in seconds, described by [`EFFECT_LATENCY_DESCRIPTION`].
     pub const EFFECT_LATENCY: &str = "plumbline.order.effect.latency";
     /// Description of [`EFFECT_LATENCY`].

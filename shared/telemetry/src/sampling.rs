@@ -1,18 +1,14 @@
 //! Trace sampling. The ratio and the threshold for slow requests can be changed at run time.
 
 use std::{
-    env,
-    sync::{
-        LazyLock,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::atomic::{AtomicU64, Ordering},
     time::Duration,
 };
 
 use opentelemetry::trace::TraceId;
 
 /// Bits of the `f64`.
-static RATIO: LazyLock<AtomicU64> = LazyLock::new(|| AtomicU64::new(ratio_from_env().to_bits()));
+static RATIO: AtomicU64 = AtomicU64::new(1f64.to_bits());
 
 /// Returns the share of new traces that are sampled, from 0 to 1. It is initialized from `OTEL_TRACES_SAMPLER` and
 /// `OTEL_TRACES_SAMPLER_ARG`, and 1 if they are not set.
@@ -24,20 +20,6 @@ pub fn ratio() -> f64 {
 /// decision if the sampler follows the parent.
 pub fn set_ratio(ratio: f64) {
     RATIO.store(ratio.clamp(0.0, 1.0).to_bits(), Ordering::Relaxed);
-}
-
-fn ratio_from_env() -> f64 {
-    initial_ratio(env::var("OTEL_TRACES_SAMPLER").ok().as_deref(), env::var("OTEL_TRACES_SAMPLER_ARG").ok().as_deref())
-}
-
-fn initial_ratio(name: Option<&str>, argument: Option<&str>) -> f64 {
-    match name {
-        Some("always_off" | "parentbased_always_off") => 0.0,
-        Some("traceidratio" | "parentbased_traceidratio") => {
-            argument.and_then(|text| text.parse().ok()).filter(|ratio| (0.0..=1.0).contains(ratio)).unwrap_or(1.0)
-        }
-        _ => 1.0,
-    }
 }
 
 /// Returns whether a new trace is sampled.
@@ -71,21 +53,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_initial_ratio_comes_from_the_environment() {
-        let cases = [
-            (None, None, 1.0),
-            (Some("always_off"), None, 0.0),
-            (Some("parentbased_traceidratio"), Some("0.25"), 0.25),
-            (Some("traceidratio"), Some("many"), 1.0),
-            (Some("traceidratio"), Some("2"), 1.0),
-            (Some("parentbased_always_on"), Some("0.25"), 1.0),
-        ];
-        for (name, argument, ratio) in cases {
-            assert_eq!(initial_ratio(name, argument), ratio, "{name:?} {argument:?}");
-        }
-    }
 
-    #[test]
     fn the_ratio_determines_the_share_of_sampled_traces() {
         let spread = |n: u64| TraceId::from(u128::from(n.wrapping_mul(0x9E37_79B9_7F4A_7C15)));
         for (ratio, min, max) in [(0.0, 0, 0), (0.25, 2_400, 2_600), (1.0, 10_000, 10_000)] {

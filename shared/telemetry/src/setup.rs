@@ -7,7 +7,7 @@ use std::{
 };
 
 use opentelemetry::KeyValue;
-use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::{Resource, resource::TelemetryResourceDetector};
 
 use crate::{
     export::{self, ExportConfig, ExportQueue, Exporter},
@@ -19,7 +19,7 @@ use crate::{
 /// Service name, instance ID and log configuration.
 #[derive(Debug, Clone)]
 pub struct TelemetryConfig {
-    /// `service.name`, such as `plumbline-order`.
+    /// `service.name`, such as `order`, unless `OTEL_SERVICE_NAME` is set.
     pub service_name: &'static str,
     /// `service.instance.id`, unique for each process.
     pub instance_id: String,
@@ -59,27 +59,35 @@ pub fn init(config: TelemetryConfig) -> Result<TelemetryGuard, Error> {
     if *initialized {
         return Ok(TelemetryGuard::default());
     }
-    let resource = resource(&config);
-    let exporters = start_exporters(&resource);
+    let export = ExportConfig::from_env();
+    let warnings = export.as_ref().map(|export| export.warnings.clone()).unwrap_or_default();
+    let exporters = export.map_err(Error::from).and_then(|export| start_exporters(&resource(&config, &export), export));
     // Log lines are needed even if the exporters failed to start, to report the error.
     let records = exporters.as_ref().ok().and_then(|(_, records)| records.clone());
     logs::start(config.log_format, &config.log_filter, records);
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
     *initialized = exporters.is_ok();
     exporters.map(|(guard, _)| guard)
 }
 
 /// Starts the exporters and returns the queue for log records, if they are exported.
-fn start_exporters(resource: &Resource) -> Result<(TelemetryGuard, Option<Arc<ExportQueue>>), Error> {
-    let config = ExportConfig::from_env()?;
-    metrics::start(resource.clone());
+fn start_exporters(
+    resource: &Resource,
+    config: ExportConfig,
+) -> Result<(TelemetryGuard, Option<Arc<ExportQueue>>), Error> {
+    let ExportConfig { sampler, histograms, .. } = config;
+    crate::sampling::set_ratio(config.sampling_ratio);
+    metrics::start(resource.clone(), config.metrics.as_ref().map(|_| config.temporality).unwrap_or_default());
     let mut guard = TelemetryGuard::default();
     if let Some(config) = config.traces {
         let (queue, exporter) = export::start_batch_exporter(&config, resource)?;
-        spans::install_recorder(queue, sampler());
+        spans::install_recorder(queue, sampler);
         guard.exporters.push(exporter);
     }
     if let Some(config) = config.metrics {
-        guard.exporters.push(export::start_metrics_exporter(&config, resource, metrics::encode)?);
+        guard.exporters.push(export::start_metrics_exporter(&config, resource, move || metrics::encode(histograms))?);
     }
     let Some(config) = config.logs else { return Ok((guard, None)) };
     let (records, exporter) = export::start_batch_exporter(&config, resource)?;
@@ -88,8 +96,9 @@ fn start_exporters(resource: &Resource) -> Result<(TelemetryGuard, Option<Arc<Ex
 }
 
 /// Returns the resource that describes this process.
-fn resource(config: &TelemetryConfig) -> Resource {
-    Resource::builder()
+fn resource(config: &TelemetryConfig, export: &ExportConfig) -> Resource {
+    Resource::builder_empty()
+        .with_detector(Box::new(TelemetryResourceDetector))
         .with_service_name(config.service_name)
         .with_attributes([
             KeyValue::new(resource::SERVICE_NAMESPACE, "plumbline"),
@@ -100,6 +109,7 @@ fn resource(config: &TelemetryConfig) -> Resource {
             KeyValue::new(resource::HOST_NAME, hostname()),
             KeyValue::new(resource::HOST_ARCH, architecture()),
         ])
+        .with_attributes(export.resource.clone())
         .build()
 }
 
@@ -141,11 +151,4 @@ fn executable_name() -> String {
 
 fn hostname() -> String {
     std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default().trim().to_owned()
-}
-
-fn sampler() -> spans::Sampler {
-    match env::var("OTEL_TRACES_SAMPLER").as_deref() {
-        Ok("always_on" | "always_off" | "traceidratio") => spans::Sampler::Independent,
-        _ => spans::Sampler::FollowsParent,
-    }
 }

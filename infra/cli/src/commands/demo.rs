@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use driver::{Rate, replay::Pace, retail::RetailDataset, seed::DemandCoverage};
+use driver::{Rate, replay::Pace, seed::DemandCoverage};
 use local::shop::Service;
 
 use crate::{
@@ -17,6 +17,7 @@ use crate::{
         seed, status, up,
     },
     control::{ControlError, ShopStatus},
+    file_options::FileOptions,
     output::{self, Style},
     shop_options::ShopOptions,
     start_options::StartOptions,
@@ -40,17 +41,20 @@ pub(crate) struct DemoCommand {
     #[arg(long, value_name = "PART", default_value_t = DemandCoverage::default())]
     stock_cover: DemandCoverage,
 
-    /// CSV file to replay instead of December 2010; see data/README.md for its columns
+    /// CSV file or workbook to replay instead of December 2010; see data/README.md for its columns
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
 
     #[command(flatten)]
     start_options: StartOptions,
+
+    #[command(flatten)]
+    file_options: FileOptions,
 }
 
 impl DemoCommand {
     pub(crate) async fn run(&self, data_dir: &Path) -> Result<ExitCode, CommandError> {
-        let retail = RetailDataset::read_or_december_2010(self.file.as_deref())?;
+        let retail = self.file_options.read(self.file.as_deref())?;
         let shop = ShopOptions::default();
 
         heading("Starting the shop")?;

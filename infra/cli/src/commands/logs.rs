@@ -26,7 +26,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(200);
   ./plumbline logs kafka")]
 pub(crate) struct LogsCommand {
     /// A part as listed by `status`, or `supervisor` [default: all]
-    #[arg(value_name = "PART")]
+    #[arg(value_name = "PART", add = crate::completion::parts())]
     part: Option<String>,
 
     /// Follow the logs until Ctrl-C

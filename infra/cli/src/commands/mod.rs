@@ -10,6 +10,7 @@ pub(crate) mod logs;
 pub(crate) mod order;
 pub(crate) mod part;
 pub(crate) mod replica;
+pub(crate) mod reset;
 pub(crate) mod seed;
 pub(crate) mod settings;
 pub(crate) mod simulate;

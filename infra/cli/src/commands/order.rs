@@ -4,7 +4,7 @@ use std::{path::Path, str::FromStr, time::Duration};
 
 use contracts::{
     InvalidQuantity, InvalidSku, OrderId, Quantity, Sku, Timestamp,
-    order::{Order, OrderStatus, PlaceOrder, RejectionReason, RequestedLine, TimelineEntry},
+    order::{Order, OrderStatus, PlaceOrder, RejectionReason, RequestedOrderLine, TimelineEntry},
     rest::{Page, Problem},
 };
 use reqwest::{Client, Response};
@@ -18,11 +18,16 @@ use crate::{
 
 /// Place an order, wait for its decision and show its timeline
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
 #[command(after_help = "Examples:
   ./plumbline order 85123A=6 22423=1
   ./plumbline order 85123A=6 --customer 17850 --key my-order-1    the key makes a retry safe
-  ./plumbline order 85123A=6 --order-url http://127.0.0.1:8081    on an external shop")]
+  ./plumbline order 85123A=6 --order-url http://127.0.0.1:8081    on an external shop
+  ./plumbline order show ID --json                                an earlier order")]
 pub(crate) struct OrderCommand {
+    #[command(subcommand)]
+    action: Option<OrderAction>,
+
     /// Product and quantity
     #[arg(value_name = "SKU=QTY", required = true)]
     lines: Vec<LineArgument>,
@@ -38,6 +43,28 @@ pub(crate) struct OrderCommand {
     /// Seconds to wait for the decision
     #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u8).range(..=30))]
     wait: u8,
+
+    #[command(flatten)]
+    common: CommonOptions,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum OrderAction {
+    /// Show an order and its timeline
+    Show {
+        /// Order ID
+        id: OrderId,
+
+        #[command(flatten)]
+        common: CommonOptions,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+struct CommonOptions {
+    /// Print the order and its timeline as JSON
+    #[arg(long)]
+    json: bool,
 
     #[command(flatten)]
     shop: ShopOptions,
@@ -71,12 +98,24 @@ impl FromStr for LineArgument {
 
 impl OrderCommand {
     pub(crate) async fn run(&self, data_dir: &Path) -> Result<(), CommandError> {
-        let base = self.shop.order_urls(data_dir).await?.swap_remove(0);
-        let client = Client::new();
-        let (order, trace) = self.place(&client, &base).await?;
+        let CommonOptions { json, shop } =
+            self.action.as_ref().map_or(&self.common, |OrderAction::Show { common, .. }| common);
+        let base = shop.order_urls(data_dir).await?.swap_remove(0);
+        let client = client(&base);
+        let (order, trace) = match &self.action {
+            None => self.place(&client, &base).await?,
+            Some(OrderAction::Show { id, .. }) => {
+                let url = format!("{base}/orders/{id}");
+                (read_response(&url, client.get(&url).send().await).await?, None)
+            }
+        };
         let timeline = timeline(&client, &base, order.id).await?;
+        if *json {
+            let all = serde_json::json!({ "order": order, "timeline": timeline, "trace_id": trace });
+            return Ok(output::line(serde_json::to_string_pretty(&all)?)?);
+        }
         output::line(render(&order, &timeline, output::colour()).trim_end())?;
-        if let (Some(trace), Some(page)) = (trace, self.shop.traces(data_dir).await) {
+        if let (Some(trace), Some(page)) = (trace, shop.traces(data_dir).await) {
             output::line(format_args!("\ntrace {page}/trace/{trace}"))?;
         }
         Ok(())
@@ -99,6 +138,13 @@ impl OrderCommand {
     }
 }
 
+/// Returns a client that uses `http_proxy` only for other machines.
+fn client(base: &str) -> Client {
+    let builder = Client::builder().timeout(Duration::from_secs(10));
+    let is_local = driver::Targets::parse([base]).is_ok();
+    if is_local { builder.no_proxy() } else { builder }.build().expect("a client without TLS can always be built")
+}
+
 /// Returns the trace ID in the `traceresponse` header, which contains version, trace ID, span ID and flags.
 fn trace_id(response: &Response) -> Option<String> {
     let context = response.headers().get("traceresponse")?.to_str().ok()?;
@@ -106,8 +152,8 @@ fn trace_id(response: &Response) -> Option<String> {
 }
 
 impl LineArgument {
-    fn to_body(&self) -> RequestedLine {
-        RequestedLine { sku: self.sku.to_string(), quantity: self.quantity.get().into() }
+    fn to_body(&self) -> RequestedOrderLine {
+        RequestedOrderLine::new(&self.sku, self.quantity.get())
     }
 }
 

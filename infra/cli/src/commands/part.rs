@@ -21,7 +21,7 @@ use crate::{
 pub(crate) struct PartCommand {
     /// order, inventory, recommendation or coordinator (all instances, or one as in inventory#2), postgres, replica,
     /// redis, memcached, kafka or traces
-    #[arg(value_name = "PART")]
+    #[arg(value_name = "PART", add = crate::completion::parts())]
     part: Part,
 }
 

@@ -2,12 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use driver::{
-    retail::RetailDataset,
-    seed::{DemandCoverage, SeedProduct, SeedReport, Seeder},
-};
+use driver::seed::{DemandCoverage, SeedProduct, SeedReport, Seeder};
 
-use crate::{CommandError, output, shop_options::ShopOptions};
+use crate::{CommandError, file_options::FileOptions, interrupt::until_interrupted, output, shop_options::ShopOptions};
 
 /// Create the products of a retail data file with initial stock
 #[derive(Debug, clap::Args)]
@@ -16,7 +13,7 @@ use crate::{CommandError, output, shop_options::ShopOptions};
 Example:
   ./plumbline seed data/online-retail-2010-12.csv.gz --stock-cover 0.95")]
 pub(crate) struct SeedCommand {
-    /// CSV file, optionally gzipped; see data/README.md for its columns [default: December 2010]
+    /// CSV file or workbook; see data/README.md for its columns [default: December 2010]
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 
@@ -30,11 +27,14 @@ pub(crate) struct SeedCommand {
 
     #[command(flatten)]
     shop: ShopOptions,
+
+    #[command(flatten)]
+    file_options: FileOptions,
 }
 
 impl SeedCommand {
     pub(crate) async fn run(&self, data_dir: &Path) -> Result<(), CommandError> {
-        let retail = RetailDataset::read_or_december_2010(self.file.as_deref())?;
+        let retail = self.file_options.read(self.file.as_deref())?;
         let report = seed_products(data_dir, &self.shop, &retail.seed_products(self.stock_cover)).await?;
         if self.json {
             let reports = serde_json::json!({ "reading": retail.reading, "seeded": report });
@@ -58,9 +58,9 @@ pub(crate) async fn seed_products(
         bar.set_length(progress.of);
         bar.set_position(progress.done);
     });
-    let report = report.await;
+    let report = until_interrupted(report).await;
     bar.finish_and_clear();
-    Ok(report?)
+    Ok(report??)
 }
 
 /// Returns a client that creates products and their stock.

@@ -116,7 +116,7 @@ pub(crate) struct ListCommand {
 #[derive(Debug, clap::Args)]
 pub(crate) struct GetCommand {
     /// Setting name
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", add = crate::completion::settings())]
     name: Name,
 
     #[command(flatten)]
@@ -127,7 +127,7 @@ pub(crate) struct GetCommand {
 #[derive(Debug, clap::Args)]
 pub(crate) struct HistoryCommand {
     /// Setting name
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", add = crate::completion::settings())]
     name: Name,
 
     #[command(flatten)]
@@ -263,7 +263,7 @@ fn history(changes: &[SettingChange]) -> Table {
 #[derive(Debug, clap::Args)]
 pub(crate) struct SetCommand {
     /// Setting name
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", add = crate::completion::settings())]
     name: Name,
 
     /// New value; `settings list` shows the allowed values
@@ -281,7 +281,7 @@ pub(crate) struct SetCommand {
 #[derive(Debug, clap::Args)]
 pub(crate) struct UnsetCommand {
     /// Setting name
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", add = crate::completion::settings())]
     name: Name,
 
     #[command(flatten)]
@@ -345,7 +345,7 @@ async fn change(
 #[derive(Debug, clap::Args)]
 pub(crate) struct WatchCommand {
     /// Setting name [default: all]
-    #[arg(value_name = "NAME")]
+    #[arg(value_name = "NAME", add = crate::completion::settings())]
     name: Option<Name>,
 
     #[command(flatten)]

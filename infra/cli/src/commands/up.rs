@@ -13,6 +13,7 @@ use crate::{
     shop_options,
     start_options::StartOptions,
     supervisor::{self, SupervisorEvent},
+    undo,
 };
 
 /// Time for the supervisor to exit after all parts have stopped.
@@ -44,11 +45,14 @@ impl UpCommand {
             output::line(format_args!("\n{}\n\nStop it with `./plumbline down`.", summary(&shop_status)))?;
             return Ok(());
         }
-        supervisor::run(data_dir, &self.start_options, |event| {
+        let folder = data_dir.to_owned();
+        supervisor::run(data_dir, &self.start_options, move |event| {
             // The shop keeps running even if nobody reads the output.
             let _ = match event {
                 SupervisorEvent::Part(event) => show(&event),
                 SupervisorEvent::Ready(shop_status) => {
+                    let folder = folder.clone();
+                    tokio::spawn(async move { undo::recover(&folder).await });
                     output::line(format_args!("\n{}\n\nPress Ctrl-C to stop.", summary(&shop_status)))
                 }
             };
@@ -61,7 +65,9 @@ impl UpCommand {
 /// Starts a shop in the background and prints its progress.
 pub(crate) async fn start_detached(data_dir: &Path, options: &StartOptions) -> Result<ShopStatus, CommandError> {
     let shown = detached::start(data_dir, options, |event| drop(show(&event)));
-    Ok(shown.await?)
+    let shop_status = shown.await?;
+    undo::recover(data_dir).await;
+    Ok(shop_status)
 }
 
 /// Stops the shop and waits until its supervisor has exited.

@@ -96,8 +96,9 @@ fn sale_and_lock_commands_have_help_with_examples() {
 fn completions_contain_the_commands() {
     for shell in ["bash", "zsh", "fish"] {
         let script = Outcome::of(&mut plumbline(&["completions", shell])).success();
-        assert!(script.stdout.contains("plumbline") && script.stdout.contains("restart"), "{shell}");
+        assert!(script.stdout.contains("plumbline") && script.stdout.contains("PLUMBLINE_COMPLETE"), "{shell}");
     }
+    assert!(Installation::new().complete(&["re"]).contains("restart"));
 }
 
 #[test]
@@ -138,4 +139,13 @@ fn unusable_data_folder_is_reported() {
     let folder = file.join("data");
     let mut up = plumbline(&["up", "--data-dir", folder.to_str().unwrap()]);
     Outcome::of(&mut up).failure(1, &["can't use data folder", "--data-dir"]);
+}
+
+#[test]
+fn a_load_beyond_the_limit_of_open_files_is_refused() {
+    let mut limited = std::process::Command::new("sh");
+    let script = "ulimit -n 256 && exec \"$0\" load stampede";
+    let shop = Installation::new();
+    limited.args(["-c", script, env!("CARGO_BIN_EXE_plumbline")]).env("PLUMBLINE_DATA_DIR", shop.data_dir());
+    Outcome::of(&mut limited).failure(1, &["only 256 are allowed", "ulimit -n"]);
 }

@@ -41,6 +41,15 @@ fn acquire_slot() -> SemaphorePermit<'static> {
     thread::spawn(acquire).join().unwrap()
 }
 
+fn reserve_offset() -> u16 {
+    let mut reserved = RESERVED_PORTS.lock().unwrap();
+    let is_free = |port| !reserved.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok();
+    let mut offsets = std::iter::repeat_with(|| rand::rng().random_range(OFFSETS));
+    let offset = offsets.find(|offset| PORTS.into_iter().all(|port| is_free(port + offset))).unwrap();
+    reserved.extend(PORTS.map(|port| port + offset));
+    offset
+}
+
 /// A data folder and ports for one shop, which is stopped on drop.
 pub(crate) struct Installation {
     folder: TempDir,
@@ -51,12 +60,12 @@ pub(crate) struct Installation {
 
 impl Installation {
     pub(crate) fn new() -> Self {
-        let mut reserved = RESERVED_PORTS.lock().unwrap();
-        let is_free = |port| !reserved.contains(&port) && TcpListener::bind(("127.0.0.1", port)).is_ok();
-        let mut offsets = std::iter::repeat_with(|| rand::rng().random_range(OFFSETS));
-        let offset = offsets.find(|offset| PORTS.into_iter().all(|port| is_free(port + offset))).unwrap();
-        reserved.extend(PORTS.map(|port| port + offset));
-        Self { folder: tempfile::tempdir().unwrap(), offset, slot: OnceLock::new() }
+        Self { folder: tempfile::tempdir().unwrap(), offset: reserve_offset(), slot: OnceLock::new() }
+    }
+
+    /// Selects other ports for the next start.
+    pub(crate) fn change_ports(&mut self) {
+        self.offset = reserve_offset();
     }
 
     pub(crate) fn data_dir(&self) -> &Path {
@@ -78,12 +87,31 @@ impl Installation {
             self.slot.get_or_init(acquire_slot);
         }
         let mut command = plumbline(arguments);
+        // No command may ask a proxy for 127.0.0.1. This one is a port of the shop that does not speak HTTP.
+        command
+            .env("http_proxy", format!("http://127.0.0.1:{}", self.port(15432)))
+            .env_remove("no_proxy")
+            .env_remove("NO_PROXY");
         command.env("PLUMBLINE_DATA_DIR", self.data_dir());
         command
     }
 
     pub(crate) fn run(&self, arguments: &[&str]) -> Outcome {
         Outcome::of(&mut self.command(arguments))
+    }
+
+    /// Returns the candidates for the last word of a command line.
+    pub(crate) fn complete(&self, words: &[&str]) -> String {
+        Outcome::of(self.command(&[&["--", "plumbline"], words].concat()).env("PLUMBLINE_COMPLETE", "fish"))
+            .success()
+            .stdout
+    }
+
+    /// Returns the JSON at a port and path.
+    pub(crate) fn get(&self, port: u16, path: &str) -> serde_json::Value {
+        let url = format!("http://127.0.0.1:{}{path}", self.port(port));
+        let get = async { reqwest::get(url).await.unwrap().json().await.unwrap() };
+        runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(get)
     }
 
     /// Runs `up --detach`, which must succeed.
@@ -129,6 +157,10 @@ impl Outcome {
     pub(crate) fn success(self) -> Self {
         assert_eq!(self.code, Some(0), "{self:#?}");
         self
+    }
+
+    pub(crate) fn json(&self) -> serde_json::Value {
+        serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("{error}: {self:#?}"))
     }
 
     /// Asserts the exit code, and that standard error contains all the texts.

@@ -1,8 +1,11 @@
 //! Flash sales, lock benchmarks, consistency checks and read loads.
 
+use std::process::Stdio;
+
+use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::installation::{Installation, wait_until};
+use crate::installation::{Installation, Outcome, send_signal, wait_until};
 
 #[test]
 fn shop_can_be_scaled_and_sells_out_without_overselling() {
@@ -42,9 +45,42 @@ fn shop_can_be_scaled_and_sells_out_without_overselling() {
     );
 
     benchmark_strategies(&shop);
+    interrupt_sales(&shop);
     let held = shop.run(&["locks", "show", "--json"]).success();
     let held: Value = serde_json::from_str(&held.stdout).unwrap();
     assert_eq!(held["silent"], Value::Array(Vec::new()), "{held}");
+}
+
+/// Sends a signal to a command once a condition is true, and returns its outcome.
+fn interrupt(shop: &Installation, command: &str, signal: Signal, is_under_way: impl FnMut() -> bool) -> Outcome {
+    let mut command = shop.command(&Vec::from_iter(command.split(' ')));
+    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    wait_until("the command is under way", is_under_way);
+    send_signal(child.id(), signal);
+    child.wait_with_output().unwrap().into()
+}
+
+/// However a sale without locks ends, the strategy is restored and the stock repaired.
+fn interrupt_sales(shop: &Installation) {
+    let strategy = || shop.run(&["settings", "get", "inventory.locks.strategy", "--json"]).success();
+    let before = strategy().json();
+    for signal in [Signal::SIGINT, Signal::SIGKILL] {
+        let sale = format!("load flash-sale --strategy none --stock 20 --rate 200 --json --sku {signal}");
+        let sold_out = || shop.get(8082, &format!("/stock/{signal}"))["reserved"] == 20;
+        let (outcome, after) = (interrupt(shop, &sale, signal, sold_out), strategy());
+        assert_eq!(after.json(), before, "{outcome:#?}");
+        if signal == Signal::SIGKILL {
+            assert!(after.stderr.contains("did not finish; restored inventory.locks.strategy"), "{after:#?}");
+        } else {
+            let report = outcome.failure(1, &["restored", "recounted"]).json();
+            assert!(report["interrupted"] == true && report["sold"].as_u64() > Some(0), "{report:#}");
+        }
+        shop.run(&["audit"]).success();
+    }
+    let orders = || shop.get(8081, "/orders?sort=newest&limit=1");
+    let before = orders();
+    let load = interrupt(shop, "load synthetic --rate 50 --skus 20 --for 600", Signal::SIGTERM, || orders() != before);
+    assert!(load.failure(1, &[]).stdout.starts_with("INTERRUPTED"));
 }
 
 /// Benchmarks all strategies. The duration is long enough for the coordinators to create an epoch and leases on a busy
@@ -81,6 +117,8 @@ fn every_consistency_level_holds_despite_faults() {
         assert!(level["reads"].as_u64() > Some(500), "{level:#}");
     }
     assert!(report["levels"][3]["behind_strong"].as_u64() > Some(0), "no eventual read was stale: {report:#}");
+    let is_killed = || shop.run(&["status"]).stdout.contains("killed");
+    interrupt(&shop, "consistency check --faults --skus 4 --clients 1", Signal::SIGKILL, is_killed);
     wait_until("all parts are ready again", || {
         let status: Vec<Value> = serde_json::from_str(&shop.run(&["status", "--json"]).success().stdout).unwrap();
         status.iter().all(|part| part["state"] == "ready")

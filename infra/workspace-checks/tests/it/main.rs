@@ -3,4 +3,5 @@
 mod cargo_metadata;
 mod dependencies;
 mod external_crates;
+mod line_endings;
 mod metrics;

@@ -13,7 +13,7 @@ const CONSTRUCTORS: [(&str, &str); 9] = [
     ("u64_gauge(", "gauge"),
     ("i64_gauge(", "gauge"),
     ("f64_gauge(", "gauge"),
-    ("u64_histogram(", "histogram"),
+    ("64_histogram(", "histogram"),
     ("DurationHistogram::new(", "seconds"),
 ];
 
@@ -37,7 +37,8 @@ fn the_table_lists_exactly_the_metrics_in_the_code() {
     let exporter_metrics: Vec<&str> = quoted(&self_metrics).filter(|name| name.starts_with("otel.sdk.")).collect();
     assert!(defined.len() > 40 && exporter_metrics.len() == 9, "{} and {exporter_metrics:?}", defined.len());
     let table = table(&read("shared/telemetry/README.md"));
-    let (of_telemetry, of_other_crates): (Metrics, Metrics) = table.into_iter().partition(|row| row[3] == "telemetry");
+    let (of_telemetry, of_other_crates): (Metrics, Metrics) =
+        table.into_iter().partition(|row| row[0].starts_with("otel.sdk."));
     assert_eq!(of_other_crates, defined, "the table (left) differs from the code (right)");
     let documented: Vec<&str> = of_telemetry.iter().map(|row| row[0].as_str()).collect();
     let exporter_metrics = BTreeSet::from_iter(exporter_metrics);

@@ -13,6 +13,7 @@ use contracts::{OrderId, Sku, consistency::Level};
 use hyper::header::HeaderValue;
 use rand::{Rng, SeedableRng, rngs::SmallRng};
 use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     OperatorToken, Rate, Targets, ThreadError,
@@ -57,6 +58,8 @@ pub struct BrowseConfig {
     pub write_share: f64,
     /// Seed of the random choices of each connection.
     pub seed: u64,
+    /// Ends the run early, with a report of the requests so far.
+    pub interrupt: CancellationToken,
 }
 
 /// An invalid configuration value.
@@ -128,6 +131,7 @@ async fn perform(config: BrowseConfig, mut progress: impl FnMut(Duration)) -> Br
     loop {
         tokio::select! {
             ended = workers.join_next() => if ended.is_none() { break },
+            () = config.interrupt.cancelled() => return stats.take().report(&config, 0),
             _ = ticks.tick() => progress(clock.elapsed()),
         }
     }

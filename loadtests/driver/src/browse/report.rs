@@ -19,6 +19,8 @@ use crate::{
 pub struct BrowseReport {
     /// Consistency level of the reads.
     pub level: Level,
+    /// Whether the run was ended early.
+    pub interrupted: bool,
     /// Whether requests were sent on schedule (open loop) or every connection was kept busy (closed loop).
     pub open_loop: bool,
     /// From the start to the last response, in seconds.
@@ -135,6 +137,7 @@ impl BrowseStats {
         let ratio = |part: f64, whole: f64| if whole > 0.0 { part / whole } else { 0.0 };
         BrowseReport {
             level: config.level,
+            interrupted: config.interrupt.is_cancelled(),
             open_loop: config.rate.is_some(),
             seconds,
             reads,
@@ -157,6 +160,7 @@ impl BrowseStats {
 impl fmt::Display for BrowseReport {
     /// Writes at most 80 columns.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        crate::render::write_interrupted(f, self.interrupted)?;
         let mode = if self.open_loop { "open loop, latency from scheduled send time" } else { "closed loop" };
         writeln!(f, "consistency level {}, {mode}", self.level)?;
         let rate = format_thousands(self.reads_per_second.round() as u64);

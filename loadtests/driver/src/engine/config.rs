@@ -4,6 +4,7 @@ use std::{fmt, path::PathBuf, time::Duration};
 
 use contracts::OrderId;
 use hyper::header::HeaderValue;
+use tokio_util::sync::CancellationToken;
 
 use super::StartGate;
 use crate::http::{RetryPolicy, Targets};
@@ -85,6 +86,8 @@ pub struct RunConfig {
     pub ledger: Option<PathBuf>,
     /// Gate to wait for before the first order, so that several drivers start at the same time.
     pub gate: Option<StartGate>,
+    /// Ends the run early, with a summary of the orders so far.
+    pub interrupt: CancellationToken,
 }
 
 /// An invalid configuration value.
@@ -121,6 +124,7 @@ impl RunConfig {
             settle_within: Duration::from_secs(60),
             ledger: None,
             gate: None,
+            interrupt: CancellationToken::new(),
         }
     }
 

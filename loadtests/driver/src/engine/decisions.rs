@@ -10,7 +10,7 @@ use contracts::{
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::{RunConfig, stats::RunStats};
+use super::{GRACE, RunConfig, stats::RunStats, with_grace};
 use crate::{
     http::{
         ApiRequest, AttemptError, Connection, RequestOutcome, RetryPolicy, path, percent_encode, send_with_retries,
@@ -34,6 +34,8 @@ enum ReadBackError {
     Body(#[from] serde_json::Error),
     #[error("reading the orders back took longer than {} s", READ_TIMEOUT.as_secs())]
     TooLong,
+    #[error("interrupted before all orders were read back")]
+    Interrupted,
 }
 
 /// An order as listed by the order service.
@@ -54,12 +56,15 @@ pub(super) async fn wait_for_decisions(config: &RunConfig, stats: &RefCell<RunSt
     let started_at = Instant::now();
     stats.borrow_mut().set_phase(Phase::Settling);
     let result = async {
-        orders.wait_until_decided(started_at + config.settle_within, stats).await?;
+        let decided = orders.wait_until_decided(started_at + config.settle_within, stats);
+        with_grace(&config.interrupt, GRACE, decided).await.transpose()?;
         stats.borrow_mut().set_settling_time(started_at.elapsed());
         stats.borrow_mut().set_phase(Phase::Reading);
         orders.read(stats).await
     };
-    if let Err(error) = result.await {
+    if let Err(error) =
+        with_grace(&config.interrupt, 5 * GRACE, result).await.unwrap_or(Err(ReadBackError::Interrupted))
+    {
         stats.borrow_mut().read_failed(error.to_string());
     }
 }

@@ -16,6 +16,7 @@ use futures::{
     future::{BoxFuture, Shared},
 };
 use tokio::{sync::oneshot, task::LocalSet, time::Instant};
+use tokio_util::sync::CancellationToken;
 
 use crate::{
     acknowledgement_log::{AcknowledgementLog, AcknowledgementLogError},
@@ -28,6 +29,9 @@ use stats::RunStats;
 
 /// Interval at which a run reports its progress and flushes its acknowledgement log.
 pub const PROGRESS_EVERY: Duration = Duration::from_millis(100);
+
+/// How long an interrupted run waits for responses, and then for decisions.
+const GRACE: Duration = Duration::from_secs(2);
 
 /// An error from a load run.
 #[derive(Debug, thiserror::Error)]
@@ -55,7 +59,7 @@ pub(crate) async fn run(
     config.validate()?;
     let log = config.ledger.as_deref().map(AcknowledgementLog::open).transpose()?;
     if let Some(gate) = &config.gate {
-        gate.wait().await?;
+        config.interrupt.run_until_cancelled(gate.wait()).await.transpose()?;
     }
     run_on_driver_thread(move || perform(config, schedule, log, progress)).await?
 }
@@ -79,7 +83,20 @@ async fn perform(
     }
     let mut stats = stats.borrow_mut();
     stats.flush()?;
-    Ok(stats.summary())
+    Ok(Summary { interrupted: config.interrupt.is_cancelled(), ..stats.summary() })
+}
+
+/// Runs a future, but after an interrupt only for a grace period.
+async fn with_grace<T>(interrupt: &CancellationToken, grace: Duration, work: impl Future<Output = T>) -> Option<T> {
+    let over = async {
+        interrupt.cancelled().await;
+        tokio::time::sleep(grace).await;
+    };
+    tokio::select! {
+        biased;
+        result = work => Some(result),
+        () = over => None,
+    }
 }
 
 /// Reports the progress and flushes the acknowledgement log until that fails.

@@ -8,9 +8,10 @@ use std::{
 };
 
 use tokio::{sync::Notify, task::JoinSet};
+use tokio_util::sync::CancellationToken;
 
-use super::{RunClock, RunConfig, RunLimit, stats::RunStats};
-use crate::http::{ApiRequest, Connection, RequestOutcome, RetryPolicy, Targets, send_with_retries};
+use super::{GRACE, RunClock, RunConfig, RunLimit, stats::RunStats, with_grace};
+use crate::http::{ApiRequest, AttemptError, Connection, RequestOutcome, RetryPolicy, Targets, send_with_retries};
 
 /// Number of consecutive overdue requests after which the connections get a chance to run.
 const BURST: u32 = 32;
@@ -54,11 +55,20 @@ pub(crate) enum Schedule {
 pub(super) async fn send(config: &RunConfig, schedule: Schedule, clock: RunClock, stats: &Rc<RefCell<RunStats>>) {
     let mut workers = JoinSet::new();
     let mut start = |source: JobSource, connection: Connection| {
-        let worker = Worker { source, connection, retry: config.retry, clock, stats: stats.clone() };
+        let worker = Worker {
+            source,
+            connection,
+            retry: config.retry,
+            interrupt: config.interrupt.clone(),
+            clock,
+            stats: stats.clone(),
+        };
         workers.spawn_local(worker.run());
     };
     match schedule {
         Schedule::ClosedLoop { orders } => {
+            let interrupt = config.interrupt.clone();
+            let orders = Box::new(orders.take_while(move |_| !interrupt.is_cancelled()));
             let source = Rc::new(ClosedLoopSource::new(orders, config.limit, clock));
             for n in 0..config.connections {
                 start(JobSource::ClosedLoop(source.clone()), Connection::new(config.orders.clone(), n));
@@ -72,7 +82,9 @@ pub(super) async fn send(config: &RunConfig, schedule: Schedule, clock: RunClock
             for (n, targets) in inventory.iter().cycle().take(ADJUSTMENT_CONNECTIONS).enumerate() {
                 start(JobSource::Queue(queues.adjustments.clone()), Connection::new(targets.clone(), n));
             }
-            queues.fill(config, requests, clock, stats).await;
+            config.interrupt.run_until_cancelled(queues.fill(config, requests, clock, stats)).await;
+            queues.orders.close();
+            queues.adjustments.close();
         }
     }
     while workers.join_next().await.is_some() {}
@@ -85,7 +97,7 @@ struct Queues {
 }
 
 impl Queues {
-    /// Puts each request into its queue at its scheduled time, and closes the queues after the last one.
+    /// Puts each request into its queue at its scheduled time.
     async fn fill(
         &self,
         config: &RunConfig,
@@ -116,8 +128,6 @@ impl Queues {
                 }
             }
         }
-        self.orders.close();
-        self.adjustments.close();
     }
 }
 
@@ -126,6 +136,7 @@ struct Worker {
     source: JobSource,
     connection: Connection,
     retry: RetryPolicy,
+    interrupt: CancellationToken,
     clock: RunClock,
     stats: Rc<RefCell<RunStats>>,
 }
@@ -134,7 +145,10 @@ impl Worker {
     /// Runs until the source has no more requests.
     async fn run(mut self) {
         while let Some(Job { scheduled_at, request }) = self.source.next().await {
+            let is_abandoned = matches!(self.source, JobSource::Queue(_)) && self.interrupt.is_cancelled();
             match request {
+                RequestKind::Order(_) if is_abandoned => self.stats.borrow_mut().drop_late(),
+                RequestKind::Adjustment(_) if is_abandoned => {}
                 RequestKind::Order(request) => self.place_order(scheduled_at, &request).await,
                 RequestKind::Adjustment(request) => {
                     let outcome = self.send(scheduled_at, &request).await;
@@ -159,7 +173,10 @@ impl Worker {
         let scheduled_at = self.clock.instant(scheduled_at);
         let stats = &self.stats;
         let failed = |error| stats.borrow_mut().record_retry(error);
-        send_with_retries(&mut self.connection, request, &self.retry, scheduled_at, failed).await
+        let sending = send_with_retries(&mut self.connection, request, &self.retry, scheduled_at, failed);
+        with_grace(&self.interrupt, GRACE, sending)
+            .await
+            .unwrap_or(RequestOutcome::GaveUp { last: AttemptError::TimedOut, possibly_applied: true })
     }
 }
 

@@ -276,6 +276,7 @@ fn empty(run: &str, mode: Mode, started_at: Timestamp) -> Summary {
         run: run.to_owned(),
         mode,
         started_at,
+        interrupted: false,
         seconds: 0.0,
         planned: 0,
         sent: 0,

@@ -6,7 +6,7 @@ mod report;
 use bytes::Bytes;
 use contracts::{
     Sku,
-    order::{PlaceOrder, RequestedLine},
+    order::{PlaceOrder, RequestedOrderLine},
 };
 
 use crate::{
@@ -132,7 +132,7 @@ pub async fn run(
 
 /// Returns the order of the `n`th buyer.
 fn buyer_order(config: &RunConfig, sku: &Sku, n: u64) -> ApiRequest {
-    let line = RequestedLine { sku: sku.to_string(), quantity: 1.into() };
+    let line = RequestedOrderLine::new(sku, 1);
     let body: Bytes = json(&PlaceOrder { customer_id: Some(format!("buyer-{n}")), lines: vec![line] });
     ApiRequest::post(path("/orders".to_owned()), body).with_key(config.key(n))
 }

@@ -126,6 +126,7 @@ impl BackgroundReport {
 impl fmt::Display for FlashSaleReport {
     /// Writes at most 80 columns. Does not mention overselling, see [`FlashSaleReport::oversold_message`].
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        crate::render::write_interrupted(f, self.run.interrupted)?;
         writeln!(f, "run {}: flash sale of {}", self.run.run, self.sku)?;
         writeln!(f, "units           {:>9}", format_thousands(self.units))?;
         writeln!(f, "buyers          {:>9} in {:.1} s", format_thousands(self.buyers), self.run.seconds)?;

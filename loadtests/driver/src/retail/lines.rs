@@ -1,90 +1,15 @@
-//! Reads the lines of a retail file and reports where and why one is invalid.
+//! Parses the rows of a retail file and reports where and why they are invalid.
 
-use std::{
-    fs::File,
-    io::{BufRead, BufReader, ErrorKind, Read},
-    path::{Path, PathBuf},
+use std::collections::BTreeMap;
+
+use contracts::CustomerId;
+use time::PrimitiveDateTime;
+
+use super::{
+    DateOrder, DecimalMark, ImportError, ImportOptions, InvalidValue,
+    table::{Row, Table},
+    values,
 };
-
-use contracts::{CustomerId, InvalidCustomerId};
-use csv::StringRecord;
-use flate2::bufread::MultiGzDecoder;
-use time::{PrimitiveDateTime, format_description::BorrowedFormatItem, macros::format_description};
-
-/// The required columns. Their order does not matter, and others are ignored.
-const COLUMNS: [&str; 7] =
-    ["invoice", "stock_code", "description", "quantity", "invoiced_at", "unit_price", "customer_id"];
-
-const TIME: &[BorrowedFormatItem<'_>] =
-    format_description!(version = 2, "[year]-[month]-[day]T[hour]:[minute][optional [:[second]]]");
-
-/// An error from reading a retail file.
-#[derive(Debug, thiserror::Error)]
-pub enum ImportError {
-    /// The file could not be opened.
-    #[error("cannot open {path}: {source}")]
-    Open {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: std::io::Error,
-    },
-    /// A column is missing.
-    #[error("line 1: column {column:?} is missing; the file has {found}")]
-    MissingColumn {
-        /// Name of the column.
-        column: &'static str,
-        /// The columns in the file, separated by commas.
-        found: String,
-    },
-    /// A field has an invalid value.
-    #[error("line {line}: column {column:?}: {value:?} {problem}")]
-    Field {
-        /// The line number, starting at 1 with the header.
-        line: u64,
-        /// Name of the column.
-        column: &'static str,
-        /// Value of the field.
-        value: String,
-        /// Reason the value is invalid.
-        problem: String,
-    },
-    /// A line has too few or too many fields.
-    #[error("line {line}: has {found} fields, the header has {expected}")]
-    Fields {
-        /// The line number, starting at 1 with the header.
-        line: u64,
-        /// Number of fields in the line.
-        found: u64,
-        /// Number of fields in the header.
-        expected: u64,
-    },
-    /// A field is not valid UTF-8.
-    #[error("line {line}: column {column:?} is not UTF-8")]
-    NotUtf8 {
-        /// The line number, starting at 1 with the header.
-        line: u64,
-        /// Name of the column.
-        column: String,
-    },
-    /// The compressed data is incomplete.
-    #[error("after line {line}: the gzip data ends too early; the file is truncated")]
-    Truncated {
-        /// The last complete line.
-        line: u64,
-    },
-    /// The compressed data is corrupt or can't be read.
-    #[error("after line {line}: {source}")]
-    Broken {
-        /// The last complete line.
-        line: u64,
-        /// The cause.
-        source: std::io::Error,
-    },
-    /// The file has no lines except possibly a header.
-    #[error("the file has no lines")]
-    Empty,
-}
 
 /// A line with its fields parsed but not checked any further.
 pub(super) struct Line {
@@ -98,159 +23,121 @@ pub(super) struct Line {
     pub(super) customer: Option<CustomerId>,
 }
 
-/// Reads all lines of a CSV file, optionally compressed with gzip.
-pub(super) fn read_file(path: &Path) -> Result<Vec<Line>, ImportError> {
-    let open_error = |source| ImportError::Open { path: path.to_owned(), source };
-    let mut file = BufReader::new(File::open(path).map_err(open_error)?);
-    file.fill_buf().map_err(open_error)?;
-    read(file)
+/// The required columns, in the order of [`Table::columns`].
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Column {
+    Invoice,
+    Code,
+    Description,
+    Quantity,
+    Time,
+    Price,
+    Customer,
 }
 
-/// Reads every line of CSV text, compressed with gzip or not.
-pub(super) fn read(mut from: impl BufRead) -> Result<Vec<Line>, ImportError> {
-    // An error shows again when the first record is read.
-    let compressed = from.fill_buf().is_ok_and(|start| start.starts_with(&[0x1f, 0x8b]));
-    if compressed { parse(MultiGzDecoder::new(from)) } else { parse(from) }
+const ROUNDED: &str = "was rounded by a spreadsheet; format the column as text and export it again";
+const AMBIGUOUS_DATE: &str = "can begin with the day or the month; pass --dates day-first or --dates month-first";
+const AMBIGUOUS_NUMBER: &str = "can have decimals or thousands; pass --decimal point or --decimal comma";
+
+pub(super) fn parse(table: &Table, options: &ImportOptions) -> Result<Vec<Line>, ImportError> {
+    let mut parser = Parser { table, errors: BTreeMap::new() };
+    let dates = options.dates.unwrap_or_else(|| {
+        let orders = [DateOrder::DayFirst, DateOrder::MonthFirst];
+        parser.detect(&[Column::Time], orders, values::time).unwrap_or_else(|(row, column)| {
+            parser.reject(row, column, AMBIGUOUS_DATE);
+            DateOrder::DayFirst
+        })
+    });
+    let decimal = options.decimal.unwrap_or_else(|| {
+        let marks = [DecimalMark::Point, DecimalMark::Comma];
+        parser.detect(&[Column::Price, Column::Quantity], marks, values::decimal).unwrap_or_else(|(row, column)| {
+            if !table.implies_decimal_point || parser.text(row, column).contains(',') {
+                parser.reject(row, column, AMBIGUOUS_NUMBER);
+            }
+            DecimalMark::Point
+        })
+    });
+    let lines = table.rows.iter().filter_map(|row| parser.line(row, dates, decimal)).collect();
+    if parser.errors.is_empty() { Ok(lines) } else { Err(ImportError::Values(parser.errors.into_values().collect())) }
 }
 
-fn parse(from: impl Read) -> Result<Vec<Line>, ImportError> {
-    let mut reader = csv::Reader::from_reader(from);
-    let header = reader.headers().map_err(|error| import_error(error, &StringRecord::new(), 0))?.clone();
-    let columns = find_columns(&header)?;
-    let mut lines = Vec::new();
-    let mut record = StringRecord::new();
-    loop {
-        let before = reader.position().line().saturating_sub(1);
-        if !reader.read_record(&mut record).map_err(|error| import_error(error, &header, before))? {
-            break;
+struct Parser<'a> {
+    table: &'a Table,
+    /// The first error of each column.
+    errors: BTreeMap<Column, InvalidValue>,
+}
+
+impl<'a> Parser<'a> {
+    /// Returns the notation of the first value that has only one. Without such a value, returns the location of the first
+    /// whose meaning depends on the notation.
+    fn detect<N: Copy, T: PartialEq>(
+        &self,
+        columns: &[Column],
+        notations: [N; 2],
+        parse: fn(&str, N) -> Option<T>,
+    ) -> Result<N, (&'a Row, Column)> {
+        let mut ambiguous = None;
+        for row in &self.table.rows {
+            for &column in columns {
+                match notations.map(|notation| parse(self.text(row, column), notation)) {
+                    [Some(_), None] => return Ok(notations[0]),
+                    [None, Some(_)] => return Ok(notations[1]),
+                    [first, second] if first != second => ambiguous = ambiguous.or(Some((row, column))),
+                    _ => {}
+                }
+            }
         }
-        let number = record.position().map_or(before + 1, csv::Position::line);
-        lines.push(Fields { record: &record, columns: &columns, line: number }.parse()?);
+        ambiguous.map_or(Ok(notations[0]), Err)
     }
-    if lines.is_empty() { Err(ImportError::Empty) } else { Ok(lines) }
-}
 
-/// Returns the position of each of [`COLUMNS`].
-fn find_columns(header: &StringRecord) -> Result<[usize; COLUMNS.len()], ImportError> {
-    if header.is_empty() {
-        return Err(ImportError::Empty);
-    }
-    let mut columns = [0; COLUMNS.len()];
-    for (index, column) in columns.iter_mut().zip(COLUMNS) {
-        *index = header.iter().position(|name| name.trim() == column).ok_or_else(|| ImportError::MissingColumn {
-            column,
-            found: header.iter().collect::<Vec<_>>().join(", "),
-        })?;
-    }
-    Ok(columns)
-}
-
-fn import_error(error: csv::Error, header: &StringRecord, last_complete: u64) -> ImportError {
-    let line = error.position().map_or(last_complete + 1, csv::Position::line);
-    match error.into_kind() {
-        csv::ErrorKind::UnequalLengths { expected_len, len, .. } => {
-            ImportError::Fields { line, found: len, expected: expected_len }
+    fn line(&mut self, row: &'a Row, dates: DateOrder, decimal: DecimalMark) -> Option<Line> {
+        let [invoice, code, customer] = [Column::Invoice, Column::Code, Column::Customer]
+            .map(|column| self.value(row, column, ROUNDED, values::identifier));
+        if invoice == Some("") {
+            self.reject(row, Column::Invoice, "must not be empty");
         }
-        csv::ErrorKind::Utf8 { err, .. } => {
-            ImportError::NotUtf8 { line, column: header.get(err.field()).unwrap_or("header").to_owned() }
-        }
-        csv::ErrorKind::Io(source) if source.kind() == ErrorKind::UnexpectedEof => {
-            ImportError::Truncated { line: last_complete }
-        }
-        csv::ErrorKind::Io(source) => ImportError::Broken { line: last_complete, source },
-        other => ImportError::Broken { line: last_complete, source: std::io::Error::other(format!("{other:?}")) },
-    }
-}
-
-struct Fields<'a> {
-    record: &'a StringRecord,
-    columns: &'a [usize; COLUMNS.len()],
-    line: u64,
-}
-
-impl Fields<'_> {
-    fn parse(&self) -> Result<Line, ImportError> {
-        let [invoice, code, description, quantity, at, price, customer] = self.columns.map(|at| self.record[at].trim());
-        if invoice.is_empty() {
-            return Err(self.invalid(0, invoice, "must not be empty"));
-        }
-        Ok(Line {
-            invoice: invoice.to_owned(),
-            code: code.to_uppercase(),
-            description: description.to_owned(),
-            quantity: quantity.parse().map_err(|_| self.invalid(3, quantity, "is not an integer"))?,
-            at: PrimitiveDateTime::parse(at, TIME)
-                .map_err(|_| self.invalid(4, at, "is not a time, e.g. 2010-12-01T08:26"))?,
-            price_pence: pence(price).ok_or_else(|| self.invalid(5, price, "is not a decimal number"))?,
-            customer: optional(customer).map_err(|error| self.invalid(6, customer, &error.to_string()))?,
+        let quantity = self.value(row, Column::Quantity, "is not an integer", |text| values::integer(text, decimal));
+        let at =
+            self.value(row, Column::Time, "is not a time, e.g. 2010-12-01T08:26", |text| values::time(text, dates));
+        let price = self.value(row, Column::Price, "is not a decimal number", |text| values::price(text, decimal));
+        let customer = customer.filter(|text| !values::is_missing(text)).map(CustomerId::try_from).transpose();
+        let customer = customer.inspect_err(|error| self.reject(row, Column::Customer, &error.to_string())).ok()?;
+        Some(Line {
+            invoice: invoice?.to_owned(),
+            code: code?.to_uppercase(),
+            description: self.text(row, Column::Description).replace(char::is_control, " "),
+            quantity: quantity?,
+            at: at?,
+            price_pence: price?,
+            customer,
         })
     }
 
-    fn invalid(&self, column: usize, value: &str, problem: &str) -> ImportError {
-        ImportError::Field {
-            line: self.line,
-            column: COLUMNS[column],
-            value: value.to_owned(),
+    fn text(&self, row: &'a Row, column: Column) -> &'a str {
+        row.cells[self.table.columns[column as usize]].trim()
+    }
+
+    fn value<T>(
+        &mut self,
+        row: &'a Row,
+        column: Column,
+        problem: &str,
+        parse: impl Fn(&'a str) -> Option<T>,
+    ) -> Option<T> {
+        let value = parse(self.text(row, column));
+        if value.is_none() {
+            self.reject(row, column, problem);
+        }
+        value
+    }
+
+    fn reject(&mut self, row: &'a Row, column: Column, problem: &str) {
+        let (name, value) = (&self.table.header[self.table.columns[column as usize]], self.text(row, column));
+        self.errors.entry(column).or_insert_with(|| InvalidValue {
+            line: row.line,
+            column: name.to_owned(),
+            value: value.chars().take(100).collect(),
             problem: problem.to_owned(),
-        }
-    }
-}
-
-fn optional(customer: &str) -> Result<Option<CustomerId>, InvalidCustomerId> {
-    if customer.is_empty() { Ok(None) } else { CustomerId::try_from(customer).map(Some) }
-}
-
-/// Parses a price in pounds without floating point. Returns it in whole pence, with half a penny rounded away from zero,
-/// or `None` if the text is not a decimal number or the price is too large.
-fn pence(text: &str) -> Option<i64> {
-    let (sign, digits) = match text.strip_prefix('-') {
-        Some(rest) => (-1, rest),
-        None => (1, text),
-    };
-    let (pounds, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let all_digits = |part: &str| part.bytes().all(|byte| byte.is_ascii_digit());
-    if (pounds.is_empty() && fraction.is_empty()) || !all_digits(pounds) || !all_digits(fraction) {
-        return None;
-    }
-    let digit = |index: usize| fraction.as_bytes().get(index).map_or(0, |byte| i64::from(byte - b'0'));
-    let whole: i64 = if pounds.is_empty() { 0 } else { pounds.parse().ok()? };
-    let rounded = digit(0) * 10 + digit(1) + i64::from(digit(2) >= 5);
-    whole.checked_mul(100)?.checked_add(rounded).map(|pence| sign * pence)
-}
-
-#[cfg(test)]
-mod tests {
-    use proptest::prelude::*;
-
-    use super::*;
-
-    #[test]
-    fn rounds_half_a_penny_away_from_zero() {
-        let table =
-            [("2.55", 255), ("18", 1_800), ("0.001", 0), ("0.125", 13), ("0.1249", 12), ("-0.125", -13), (".5", 50)];
-        for (text, expected) in table {
-            assert_eq!(pence(text), Some(expected), "{text}");
-        }
-        assert_eq!(pence("13541.33"), Some(1_354_133));
-        assert_eq!(pence("1.995"), Some(200));
-    }
-
-    #[test]
-    fn other_text_is_rejected() {
-        for text in ["", ".", "-", "1,5", "1e3", "£2", "2.5.5", "NaN", "--1", "+1", "99999999999999999999"] {
-            assert_eq!(pence(text), None, "{text}");
-        }
-    }
-
-    proptest! {
-        #[test]
-        fn whole_pence_are_exact(pounds in 0_i64..1_000_000, rest in 0_i64..100) {
-            prop_assert_eq!(pence(&format!("{pounds}.{rest:02}")), Some(pounds * 100 + rest));
-        }
-
-        #[test]
-        fn no_text_panics(text in ".{0,24}") {
-            let _ = pence(&text);
-        }
+        });
     }
 }

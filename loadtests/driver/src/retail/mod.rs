@@ -2,12 +2,16 @@
 //!
 //! The rules are in this crate's README. Skipped lines are counted by reason.
 
+mod error;
 mod events;
 mod lines;
+mod table;
+mod values;
 
 use std::{
     collections::{BTreeMap, HashMap},
     fmt,
+    fs::File,
     hash::Hash,
     path::Path,
 };
@@ -16,11 +20,25 @@ use contracts::{CustomerId, Sku, StockLine, inventory::MAX_NAME_LENGTH};
 use serde::Serialize;
 use time::PrimitiveDateTime;
 
+pub use error::{ImportError, InvalidValue};
 use events::OrderedLine;
-pub use lines::ImportError;
+pub use values::{DateOrder, DecimalMark};
 
 /// The orders of December 2010, part of the binary so that it works outside the checkout.
 const DECEMBER_2010: &[u8] = include_bytes!("../../../../data/online-retail-2010-12.csv.gz");
+
+/// Notations of a file. Those that are `None` are detected.
+#[derive(Debug, Clone, Default)]
+pub struct ImportOptions {
+    /// Order of day and month.
+    pub dates: Option<DateOrder>,
+    /// Decimal mark of prices and quantities.
+    pub decimal: Option<DecimalMark>,
+    /// Name of a CSV file's encoding.
+    pub encoding: Option<String>,
+    /// Name of a workbook's sheet.
+    pub sheet: Option<String>,
+}
 
 /// A product in the file.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,6 +119,9 @@ pub struct ImportReport {
     pub invoices_skipped: u64,
     /// Skipped lines, by reason.
     pub skipped: SkippedLines,
+    /// The code page of a file that is not Unicode, if it had to be guessed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub guessed_encoding: Option<&'static str>,
 }
 
 /// Products, orders and returns of a retail file.
@@ -115,21 +136,30 @@ pub struct RetailDataset {
 }
 
 impl RetailDataset {
-    /// Reads a CSV file, compressed with gzip or not; without a path the included orders of December 2010.
+    /// Reads a CSV file or a workbook; without a path the included orders of December 2010.
     ///
     /// # Errors
     /// Returns an error if the file can't be read, a column is missing, or a field is invalid; with the line and the
     /// column.
-    pub fn read_or_december_2010(path: Option<&Path>) -> Result<Self, ImportError> {
-        path.map_or_else(|| Ok(Self::build(lines::read(DECEMBER_2010)?)), Self::read)
+    pub fn read_or_december_2010(path: Option<&Path>, options: &ImportOptions) -> Result<Self, ImportError> {
+        let table = match path {
+            Some(path) => table::read(
+                File::open(path).map_err(|source| ImportError::Open { path: path.to_owned(), source })?,
+                options,
+            )?,
+            None => table::read(DECEMBER_2010, options)?,
+        };
+        let mut dataset = Self::build(lines::parse(&table, options)?);
+        dataset.reading.guessed_encoding = table.guessed_encoding;
+        Ok(dataset)
     }
 
-    /// Reads a CSV file, compressed with gzip or not.
+    /// Reads a CSV file or a workbook, and detects its notations.
     ///
     /// # Errors
     /// See [`RetailDataset::read_or_december_2010`].
     pub fn read(path: &Path) -> Result<Self, ImportError> {
-        lines::read_file(path).map(Self::build)
+        Self::read_or_december_2010(Some(path), &ImportOptions::default())
     }
 
     fn build(lines: Vec<lines::Line>) -> Self {

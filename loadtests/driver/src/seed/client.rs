@@ -4,8 +4,8 @@ use std::{collections::HashMap, time::Duration};
 
 use contracts::{
     Currency, OrderId, Sku, Timestamp,
-    inventory::{Adjustment, Product, PutProduct, RequestedPrice, Stock},
-    order::{PlaceOrder, RequestedLine},
+    inventory::{Adjustment, Product, PutProduct, RecountStock, RequestedPrice, Stock, StockCorrection},
+    order::{PlaceOrder, RequestedOrderLine},
     rest::{MAX_LIMIT, Page, Problem},
 };
 use tokio::time::Instant;
@@ -110,7 +110,7 @@ impl SeedClient<'_> {
     /// Sends an order with a quantity of 0, which is always rejected. If the errors include one for the SKU, the
     /// instance does not have the product yet.
     pub(super) async fn wait_until_orderable(&self, sku: &Sku) -> Result<(), SeedError> {
-        let line = RequestedLine { sku: sku.to_string(), quantity: 0.into() };
+        let line = RequestedOrderLine::new(sku, 0);
         let request =
             ApiRequest::post(path("/orders".to_owned()), json(&PlaceOrder { customer_id: None, lines: vec![line] }));
         for n in 0..self.seeder.orders.count() {
@@ -149,6 +149,14 @@ impl SeedClient<'_> {
             RequestOutcome::Answered(response) => Ok(response),
             RequestOutcome::GaveUp { last, .. } => Err(SeedError::Unanswered { what: what.to_owned(), last }),
         }
+    }
+
+    pub(super) async fn recount(&self, skus: Vec<Sku>) -> Result<Vec<StockCorrection>, SeedError> {
+        let what = "recounting stock";
+        let request = ApiRequest::post(path("/recounts".to_owned()), json(&RecountStock { skus }))
+            .authorized(self.seeder.token.bearer());
+        let response = self.send(&mut Connection::new(self.seeder.inventory.clone(), 0), &request, what).await?;
+        decode::<Page<_>>(&response, what).map(|page| page.items)
     }
 
     /// Returns the available stock, or `None` if the product does not exist.

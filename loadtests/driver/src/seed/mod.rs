@@ -185,6 +185,14 @@ impl Seeder {
         Ok(before)
     }
 
+    /// Repairs the stock levels of products that were sold without locks, and returns the corrections.
+    ///
+    /// # Errors
+    /// Returns an error if the inventory service rejects the request or does not respond in time.
+    pub async fn recount(&self, skus: Vec<Sku>) -> Result<Vec<contracts::inventory::StockCorrection>, SeedError> {
+        SeedClient { seeder: self }.recount(skus).await
+    }
+
     /// Calls `work` for each product, on several connections.
     async fn for_each(
         &self,

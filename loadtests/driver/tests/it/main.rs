@@ -3,6 +3,7 @@
 
 mod consistency;
 mod failures;
+mod file_formats;
 mod flash_sale;
 mod load_runs;
 mod reading;

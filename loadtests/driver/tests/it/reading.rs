@@ -30,6 +30,7 @@ fn retail() -> RetailDataset {
 
 fn browse_config(server: &Server, rate: Option<f64>) -> BrowseConfig {
     BrowseConfig {
+        interrupt: Default::default(),
         inventory: server.targets(),
         token: token(),
         popularity: Popularity::of(&retail()),

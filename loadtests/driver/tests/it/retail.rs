@@ -136,9 +136,15 @@ fn errors_name_line_and_column() {
     assert_eq!(error(""), "the file has no lines");
     assert_eq!(read(b"").unwrap_err().to_string(), "the file has no lines");
     let missing = read(b"invoice,stock_code,quantity\n1,A,1\n").unwrap_err().to_string();
-    assert_eq!(missing, "line 1: column \"description\" is missing; the file has invoice, stock_code, quantity");
-    let latin = [HEADER.as_bytes(), b"1,A,\xa3,1,2010-12-01T08:00,1,,F\n"].concat();
-    assert_eq!(read(&latin).unwrap_err().to_string(), "line 2: column \"description\" is not UTF-8");
+    assert_eq!(
+        missing,
+        "line 1: missing columns: description, invoiced_at, unit_price, customer_id; the file has invoice, stock_code, quantity"
+    );
+    let latin = [b"\xef\xbb\xbf", HEADER.as_bytes(), b"1,A,\xa3,1,2010-12-01T08:00,1,,F\n"].concat();
+    assert_eq!(
+        read(&latin).unwrap_err().to_string(),
+        "line 2: not valid UTF-8; name the file's encoding with --encoding"
+    );
     assert!(
         RetailDataset::read("/nowhere.csv".as_ref()).unwrap_err().to_string().starts_with("cannot open /nowhere.csv")
     );
@@ -154,16 +160,7 @@ fn a_truncated_or_corrupt_archive_is_reported_with_the_last_complete_line() {
     let mut flipped = whole.clone();
     flipped.iter_mut().skip(whole.len() / 2).take(64).for_each(|byte| *byte ^= 0x55);
     let error = read(&flipped).unwrap_err();
-    assert!(
-        matches!(
-            error,
-            ImportError::Broken { .. }
-                | ImportError::Field { .. }
-                | ImportError::Fields { .. }
-                | ImportError::NotUtf8 { .. }
-        ),
-        "{error}"
-    );
+    assert!(matches!(error, ImportError::Broken { .. }), "{error}");
 }
 
 fn seeder(server: &Server) -> Seeder {

@@ -51,6 +51,7 @@ impl Endpoints {
             .service(Resource::at("/stock").get(stock::list))
             .service(Resource::at("/stock/{sku}").get(stock::read))
             .service(Resource::at("/stock/{sku}/adjustments").post(stock::adjust))
+            .service(Resource::at("/recounts").post(stock::recount))
             .service(Resource::at("/reservations").post(reservations::reserve))
             .service(Resource::at("/reservations/{order_id}").get(reservations::read).delete(reservations::release))
             .service(Resource::at("/reservations/{order_id}/confirm").post(reservations::confirm));
@@ -70,7 +71,7 @@ impl Endpoints {
         products::put,
         stock::list,
         stock::read,
-        stock::adjust,
+        stock::adjust, stock::recount,
         reservations::reserve,
         reservations::read,
         reservations::confirm,

@@ -7,8 +7,8 @@ use actix_web::{
 use contracts::{
     Sku,
     consistency::Level,
-    inventory::{AdjustStock, Adjustment, Stock},
-    rest::{DEFAULT_LIMIT, MAX_LIMIT, Page, Problem},
+    inventory::{AdjustStock, Adjustment, RecountStock, Stock, StockCorrection},
+    rest::{DEFAULT_LIMIT, MAX_LIMIT, Page, Problem, ValidationError},
 };
 use service::{
     body::Json,
@@ -120,4 +120,40 @@ pub(super) async fn adjust(
     let mut response = HttpResponse::Ok();
     session.record_write(&mut response, adjustment.position);
     Ok(response.json(adjustment.value))
+}
+
+/// Recount stock
+///
+/// Recomputes stock levels from adjustments and reservations, to repair them after sales without locks. Oversold units
+/// are added by an adjustment, so no order is cancelled. Reads all reservations while the products are locked.
+#[utoipa::path(
+    post,
+    path = "/recounts",
+    operation_id = "recountStock",
+    tag = "stock",
+    security(("operator" = [])),
+    request_body = RecountStock,
+    responses(
+        (status = 200, description = "The stock levels that were wrong, on one page", body = Page<StockCorrection>),
+        (status = 401, description = "Missing or invalid operator token", body = Problem,
+            content_type = "application/problem+json", headers(("WWW-Authenticate" = String))),
+        BodyProblems,
+        CommonProblems,
+        Unavailable,
+    )
+)]
+pub(super) async fn recount(
+    _: Operator,
+    store: Data<Store>,
+    locks: Data<StockLocks>,
+    Json(body): Json<RecountStock>,
+) -> Result<HttpResponse, ApiError> {
+    if !(1..=usize::from(MAX_LIMIT)).contains(&body.skus.len()) {
+        return Err(ApiError::invalid(vec![ValidationError::at_pointer(
+            "/skus",
+            format!("must contain 1 to {MAX_LIMIT} SKUs"),
+        )]));
+    }
+    let items = operations::recount_stock(&store, &locks, &body.skus).await?;
+    Ok(HttpResponse::Ok().json(Page { items, next_cursor: None }))
 }

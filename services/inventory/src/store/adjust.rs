@@ -37,7 +37,7 @@ const LOCK: &str = "SELECT sku, available, reserved, version, token_epoch, token
 /// Updates a locked row. Its fencing token never decreases.
 const SET: &str = "
     UPDATE stock
-       SET available = $2, version = version + 1, token_epoch = greatest(token_epoch, $3),
+       SET available = $2, reserved = $5, version = version + 1, token_epoch = greatest(token_epoch, $3),
            token_counter = CASE WHEN $3 > token_epoch THEN $4 ELSE greatest(token_counter, $4) END
      WHERE sku = $1
     RETURNING sku, available, reserved, version,
@@ -134,7 +134,7 @@ impl Store {
             Ok(level) => level,
             Err(error) => return Ok(AdjustOutcome::Refused(error)),
         };
-        let updating = update_stock(&mut transaction, request, level, (stored_token, guard));
+        let updating = update_stock(&mut transaction, &request.sku, level, (stored_token, guard));
         let (stock, write) = trace_statement("UPDATE stock", trace, updating).await?;
         let adjustment = Adjustment {
             sku: request.sku.clone(),
@@ -157,9 +157,9 @@ impl Store {
 }
 
 /// Updates a locked row, given its fencing token.
-async fn update_stock(
+pub(super) async fn update_stock(
     connection: &mut PgConnection,
-    request: &NewAdjustment,
+    sku: &Sku,
     level: StockLevel,
     (stored_token, guard): (FencingToken, &StockLockGuard),
 ) -> Result<(Stock, WritePosition), StockUpdateError> {
@@ -167,7 +167,8 @@ async fn update_stock(
     mode.check_token(stored_token)?;
     guard.check()?;
     let (epoch, counter) = mode.token().columns();
-    let updating = sqlx::query(SET).bind(request.sku.as_str()).bind(level.available).bind(epoch).bind(counter);
+    let updating =
+        sqlx::query(SET).bind(sku.as_str()).bind(level.available).bind(epoch).bind(counter).bind(level.reserved);
     let row = updating.fetch_one(connection).await?;
     let StockRow(stock) = StockRow::from_row(&row)?;
     Ok((stock, WritePosition::from_row(&row)?))
@@ -186,7 +187,7 @@ async fn select_key_owner(
 }
 
 /// Inserts the adjustment. Returns `false` if its key exists.
-async fn insert_adjustment(
+pub(super) async fn insert_adjustment(
     connection: &mut PgConnection,
     adjustment: &Adjustment,
     claim: Option<&IdempotencyClaim>,

@@ -221,7 +221,7 @@ impl SweepSpans {
         let contexts = orders.values().filter_map(Span::context);
         let mut transaction = spans::client("expire reservations").started_at(*started_at).linked_to(contexts).start();
         transaction.set(db::SYSTEM_NAME, db::POSTGRESQL);
-        transaction.set(db::OPERATION_BATCH_SIZE, reservations.len() as i64);
+        transaction.set(plumbline::BATCH_SIZE, reservations.len() as i64);
         transaction.set(wait::POOL, *pool);
         let link = transaction.context();
         orders.values_mut().for_each(|span| span.link(link));

@@ -11,6 +11,7 @@ mod cached;
 mod expire;
 mod order_events;
 mod products;
+mod recount;
 mod reservation_requests;
 mod reservations;
 mod rows;

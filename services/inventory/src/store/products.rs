@@ -51,6 +51,13 @@ const PUT: &str = "
     RETURNING sku, name, price_minor, currency, version,
               pg_current_xact_id()::text::bigint AS xid, pg_current_snapshot()::text AS snapshot";
 
+const COUNT_PUBLISHED: &str = "
+    SELECT (SELECT count(*) FROM products) - (SELECT coalesce(sum(message_count), 0) FROM outbox WHERE bucket = $1)";
+
+/// Locks the rows, so that no newer version is published before them. Compaction keeps the last message of a key.
+const LOCK_PAGE: &str = "
+    SELECT sku, name, price_minor, currency, version FROM products WHERE sku > $1 ORDER BY sku LIMIT 1000 FOR SHARE";
+
 const INSERT_STOCK: &str = "INSERT INTO stock (sku) VALUES ($1) ON CONFLICT (sku) DO NOTHING";
 
 /// Outcome of storing a product.
@@ -113,7 +120,26 @@ impl Store {
         }))
     }
 
-    /// Stores a product and, if it is new or changed, its event, in one transaction.
+    /// Returns a lower bound of the number of products that Kafka has acknowledged.
+    pub(crate) async fn count_published_products(&self) -> Result<i64, Error> {
+        Ok(sqlx::query_scalar(COUNT_PUBLISHED).bind(BUCKET as i16).fetch_one(&self.pool).await?)
+    }
+
+    /// Writes the event of every product to the outbox, in one transaction.
+    pub(crate) async fn publish_all_products(&self) -> Result<(), Error> {
+        let (mut transaction, mut after) = (self.pool.begin().await?, String::new());
+        loop {
+            let page: Vec<ProductRow> = sqlx::query_as(LOCK_PAGE).bind(&after).fetch_all(&mut *transaction).await?;
+            let Some(ProductRow(last)) = page.last() else { return Ok(transaction.commit().await?) };
+            after = last.sku.to_string();
+            let mut events = outbox::OutboxBatch::new(SOURCE);
+            page.iter().for_each(|ProductRow(product)| events.push(BUCKET, &upserted(product), None));
+            events.write(&mut transaction).await?;
+        }
+    }
+
+    /// Stores a product and its event in one transaction. An unchanged product is published again with the same version,
+    /// which repairs a topic that has lost it.
     ///
     /// # Errors
     /// Returns an error if the database fails.
@@ -163,6 +189,7 @@ impl Store {
             let SnapshotResult { value, snapshot } =
                 SnapshotResult::from_row(&trace_statement("SELECT products", trace, query).await?)?;
             let ProductRow(unchanged) = value.ok_or(sqlx::Error::RowNotFound)?;
+            publish_and_commit(transaction, &unchanged, context, trace).await?;
             return Ok(Committed::new(PutOutcome::Unchanged(unchanged), snapshot.write_position));
         };
         let (ProductRow(stored), write) = (ProductRow::from_row(&row)?, WritePosition::from_row(&row)?);
@@ -171,16 +198,25 @@ impl Store {
             let inserting = sqlx::query(INSERT_STOCK).bind(stored.sku.as_str()).execute(&mut *transaction);
             trace_statement("INSERT stock", trace, inserting).await?;
         }
-        let mut events = outbox::OutboxBatch::new(SOURCE);
-        events.push(BUCKET, &upserted(&stored), context);
-        trace_statement("INSERT outbox", trace, events.write(&mut transaction)).await?;
-        trace_statement("COMMIT", trace, transaction.commit()).await?;
+        publish_and_commit(transaction, &stored, context, trace).await?;
         self.update_product_cache(&stored, created, write);
         Ok(Committed::new(
             if created { PutOutcome::Created(stored) } else { PutOutcome::Changed(stored) },
             write.position,
         ))
     }
+}
+
+async fn publish_and_commit(
+    mut transaction: sqlx::PgTransaction<'_>,
+    product: &Product,
+    context: PropagatedContext,
+    trace: Option<TraceContext>,
+) -> Result<(), sqlx::Error> {
+    let mut events = outbox::OutboxBatch::new(SOURCE);
+    events.push(BUCKET, &upserted(product), context);
+    trace_statement("INSERT outbox", trace, events.write(&mut transaction)).await?;
+    trace_statement("COMMIT", trace, transaction.commit()).await
 }
 
 fn upserted(product: &Product) -> ProductUpserted {

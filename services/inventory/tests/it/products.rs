@@ -11,7 +11,7 @@ fn body(name: &str, minor: i64) -> serde_json::Value {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_new_and_changed_products_are_published() {
+async fn every_stored_product_is_published_and_only_changes_get_a_new_version() {
     let env = TestEnv::start().await;
     let catalogue = env.record_topic(Topic::Catalog);
     let path = "/products/BANK%20CHARGES";
@@ -28,7 +28,7 @@ async fn only_new_and_changed_products_are_published() {
     env.put("/products/Z", body("LAST", 1)).await;
 
     let published =
-        wait_for("four events", async || Some(catalogue.messages()).filter(|messages| messages.len() >= 4)).await;
+        wait_for("five events", async || Some(catalogue.messages()).filter(|messages| messages.len() >= 5)).await;
     let events: Vec<(String, String, i64, i64)> = published
         .iter()
         .map(|message| {
@@ -40,6 +40,7 @@ async fn only_new_and_changed_products_are_published() {
         .collect();
     let events: Vec<_> = events.iter().map(|(sku, name, minor, version)| (&**sku, &**name, *minor, *version)).collect();
     let expected = [
+        ("BANK CHARGES", "MUG", 255, 1),
         ("BANK CHARGES", "MUG", 255, 1),
         ("BANK CHARGES", "MUG", 300, 2),
         ("BANK CHARGES", "CUP", 300, 3),
@@ -83,9 +84,10 @@ async fn concurrent_requests_create_a_product_once() {
     assert_eq!(responses.iter().filter(|(status, _)| *status == 201).count(), 1);
     assert!(responses.iter().all(|(_, product)| product["version"] == 1), "{responses:?}");
     env.put("/products/B", body("MUG", 255)).await;
-    wait_for("two events", async || Some(()).filter(|()| catalogue.messages().len() >= 2)).await;
-    let keys: Vec<_> = catalogue.messages().into_iter().map(|message| message.key).collect();
-    assert_eq!(keys, ["A", "B"]);
+    wait_for("the last event", async || catalogue.with_key("B").pop()).await;
+    let versions: Vec<_> =
+        catalogue.with_key("A").iter().map(|message| message.decode::<ProductUpserted>().unwrap().version).collect();
+    assert_eq!(versions, [1; 20]);
     env.end().await;
 }
 
@@ -98,6 +100,7 @@ async fn the_openapi_description_lists_all_paths() {
     let expected = [
         "/products",
         "/products/{sku}",
+        "/recounts",
         "/reservations",
         "/reservations/{order_id}",
         "/reservations/{order_id}/confirm",
@@ -190,5 +193,31 @@ async fn concurrent_adjustments_never_remove_more_than_is_available() {
     remaining.sort_unstable();
     assert_eq!(remaining, (0..30).collect::<Vec<_>>());
     assert_eq!(env.stock_of("A").await.version, 31);
+    env.end().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_recount_repairs_lost_updates_and_covers_oversold_units() {
+    let env = TestEnv::start().await;
+    env.stock_up(&[("A", 5), ("B", 5), ("C", 5)]).await;
+    for _ in 0..2 {
+        env.reserve(contracts::OrderId::generate(), &[("A", 4), ("B", 1), ("C", 1)]).await;
+        sqlx::query("UPDATE stock SET available = 5, reserved = 0 WHERE sku <> 'C'")
+            .execute(&env.database)
+            .await
+            .unwrap();
+    }
+    let recount = |token, skus| {
+        crate::env::send(
+            env.request(reqwest::Method::POST, "/recounts").bearer_auth(token).json(&json!({"skus": skus})),
+        )
+    };
+    let (token, skus) = (crate::env::TOKEN, &["A", "B", "C", "UNKNOWN"][..]);
+    assert_eq!(recount("wrong", skus).await.0, 401);
+    assert_eq!(recount(token, &[]).await.0, 400);
+    let (_, page) = recount(token, skus).await;
+    assert_eq!(Vec::from_iter(page["items"].as_array().unwrap().iter().map(|item| item["oversold"].clone())), [3, 0]);
+    assert_eq!([env.level("A").await, env.level("B").await, env.level("C").await], [(0, 8), (3, 2), (3, 2)]);
+    assert_eq!(recount(token, skus).await.1["items"], json!([]));
     env.end().await;
 }

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use contracts::{
     Currency, CustomerId, InvalidQuantity, Money, OrderLine, Quantity, Sku,
-    order::{MAX_LINES, PlaceOrder, RequestedLine},
+    order::{MAX_LINES, PlaceOrder, RequestedOrderLine},
     rest::ValidationError,
 };
 use service::idempotency::{FingerprintHasher, RequestFingerprint};
@@ -24,6 +24,9 @@ pub struct OrderDraft {
 }
 
 impl OrderDraft {
+    /// The error for a valid SKU that is not sold.
+    pub const UNKNOWN_SKU: &str = "is not in the catalogue";
+
     /// Validates a request. `product` looks up a SKU and its price, and returns `None` for a SKU that is not sold.
     ///
     /// # Errors
@@ -54,6 +57,21 @@ impl OrderDraft {
             Some(total) if validator.errors.is_empty() => Ok(Self { customer_id, lines: validator.lines, total }),
             _ => Err(validator.errors),
         }
+    }
+
+    /// Returns an error for each line of the request that expects another price than it would be charged.
+    pub fn unexpected_prices(&self, body: &PlaceOrder) -> Vec<ValidationError> {
+        let check = |(index, line): (usize, &RequestedOrderLine)| {
+            let expected = line.expected_unit_price?;
+            let price = self.lines.iter().find(|priced| priced.sku.as_str() == line.sku)?.unit_price;
+            (price != expected).then(|| {
+                ValidationError::at_pointer(
+                    format!("/lines/{index}/expected_unit_price"),
+                    format!("is {expected}, but the order would be charged {price}"),
+                )
+            })
+        };
+        body.lines.iter().enumerate().filter_map(check).collect()
     }
 
     /// Returns the fingerprint of the request. One line or two for the same SKU make no difference. Prices are not part
@@ -91,11 +109,11 @@ impl Validator {
         }
     }
 
-    fn line(&mut self, index: usize, line: &RequestedLine, product: impl Fn(&str) -> Option<(Sku, Money)>) {
+    fn line(&mut self, index: usize, line: &RequestedOrderLine, product: impl Fn(&str) -> Option<(Sku, Money)>) {
         let sold = product(&line.sku);
         if sold.is_none() {
             let error = match Sku::try_from(line.sku.as_str()) {
-                Ok(_) => "is not in the catalogue".to_owned(),
+                Ok(_) => OrderDraft::UNKNOWN_SKU.to_owned(),
                 Err(error) => error.to_string(),
             };
             self.errors.push(ValidationError::at_pointer(format!("/lines/{index}/sku"), error));
@@ -269,7 +287,7 @@ mod tests {
         ) {
             let lines = lines
                 .into_iter()
-                .filter_map(|(sku, n)| Some(RequestedLine { sku, quantity: serde_json::Number::from_f64(n)? }))
+                .filter_map(|(sku, n)| Some(RequestedOrderLine::new(sku, serde_json::Number::from_f64(n)?)))
                 .collect();
             let _ = OrderDraft::validate(&PlaceOrder { customer_id: customer, lines }, product);
         }

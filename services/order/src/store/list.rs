@@ -1,6 +1,9 @@
 //! Lists orders.
 
-use std::time::{Duration, Instant};
+use std::{
+    str::FromStr,
+    time::{Duration, Instant},
+};
 
 use contracts::{
     CustomerId, OrderId, Timestamp,
@@ -31,20 +34,58 @@ pub struct OrderFilter {
     pub status: Option<OrderStatus>,
     /// Lists only orders placed after this time.
     pub placed_after: Option<Timestamp>,
-    /// Lists only orders after this one.
+    /// Lists only orders that follow this one in the list.
     pub cursor: Option<OrderId>,
     /// Maximum number of orders.
     pub limit: u16,
+    /// The direction of the list.
+    pub sort: SortOrder,
+}
+
+/// The direction of an order list.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum SortOrder {
+    /// Oldest first.
+    #[default]
+    Oldest,
+    /// Newest first.
+    Newest,
+}
+
+impl SortOrder {
+    fn clause(self) -> &'static str {
+        match self {
+            Self::Oldest => " ORDER BY id",
+            Self::Newest => " ORDER BY id DESC",
+        }
+    }
+}
+
+/// Text that is not a sort order.
+#[derive(Debug, thiserror::Error)]
+#[error("must be oldest or newest")]
+pub struct InvalidSortOrder;
+
+impl FromStr for SortOrder {
+    type Err = InvalidSortOrder;
+
+    fn from_str(text: &str) -> Result<Self, InvalidSortOrder> {
+        match text {
+            "oldest" => Ok(Self::Oldest),
+            "newest" => Ok(Self::Newest),
+            _ => Err(InvalidSortOrder),
+        }
+    }
 }
 
 impl OrderFilter {
-    /// Returns the id after which the page starts.
+    /// Returns an id below all orders of the page.
     ///
     /// A version 7 UUID begins with its millisecond (RFC 9562, section 5.7), and an order's id is never older than its
     /// `placed_at`. A time therefore limits the range of the primary key too.
     pub fn lower_bound(&self) -> Uuid {
         let placed = self.placed_after.map_or(Uuid::nil(), min_uuid_at);
-        self.cursor.map_or(placed, |cursor| cursor.as_uuid().max(placed))
+        self.cursor.filter(|_| self.sort == SortOrder::Oldest).map_or(placed, |cursor| cursor.as_uuid().max(placed))
     }
 }
 
@@ -57,7 +98,7 @@ fn min_uuid_at(at: Timestamp) -> Uuid {
 /// A page of orders and the cursor of the next.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OrderPage {
-    /// The orders, oldest first.
+    /// The orders.
     pub orders: Vec<StoredOrder>,
     /// The cursor of the next page, or `None` on the last page.
     pub next: Option<OrderId>,
@@ -84,15 +125,15 @@ impl Store {
 async fn list(server: &PgPool, filter: &OrderFilter) -> Result<SnapshotResult<OrderPage>, sqlx::Error> {
     let started_at = Instant::now();
     let limit = usize::from(filter.limit);
-    let mut lower_bound = filter.lower_bound();
+    let filter = &mut filter.clone();
     let (mut orders, mut snapshot) = (Vec::new(), None::<ReadSnapshot>);
     loop {
         let end = match filter.status {
-            Some(_) => window_end(server, filter, lower_bound).await?,
+            Some(_) => window_end(server, filter).await?,
             None => None,
         };
         // One extra row shows whether there is a next page.
-        let window = window(server, filter, lower_bound, end, limit + 1 - orders.len()).await?;
+        let window = window(server, filter, end, limit + 1 - orders.len()).await?;
         let combined = snapshot.map_or(window.snapshot, |snapshot| snapshot.combine(window.snapshot));
         snapshot = Some(combined);
         orders.extend(window.value.into_iter().map(|OrderRow(order)| order));
@@ -105,23 +146,22 @@ async fn list(server: &PgPool, filter: &OrderFilter) -> Result<SnapshotResult<Or
         match end {
             None => return page(orders, None),
             Some(end) if started_at.elapsed() > TIME_LIMIT => return page(orders, Some(end.into())),
-            Some(end) => lower_bound = end,
+            Some(end) => filter.cursor = Some(end.into()),
         }
     }
 }
 
-/// Returns the last id of the window that starts after an id, or `None` if fewer orders are left.
-async fn window_end(server: &PgPool, filter: &OrderFilter, lower_bound: Uuid) -> Result<Option<Uuid>, sqlx::Error> {
+/// Returns the last id of the window that starts at the cursor, or `None` if fewer orders are left.
+async fn window_end(server: &PgPool, filter: &OrderFilter) -> Result<Option<Uuid>, sqlx::Error> {
     let mut query = QueryBuilder::new("SELECT id FROM orders");
-    push_index_conditions(&mut query, filter, lower_bound);
-    query.push(" ORDER BY id LIMIT 1 OFFSET ").push_bind(SCAN_WINDOW - 1);
+    push_index_conditions(&mut query, filter);
+    query.push(filter.sort.clause()).push(" LIMIT 1 OFFSET ").push_bind(SCAN_WINDOW - 1);
     query.build_query_scalar().fetch_optional(server).await
 }
 
 async fn window(
     server: &PgPool,
     filter: &OrderFilter,
-    lower_bound: Uuid,
     end: Option<Uuid>,
     max: usize,
 ) -> Result<SnapshotResult<Vec<OrderRow>>, sqlx::Error> {
@@ -130,9 +170,9 @@ async fn window(
            FROM (SELECT) AS one_row
            LEFT JOIN (SELECT id, row_to_json(orders) AS order_row, xmin AS row_xmin FROM orders",
     );
-    push_index_conditions(&mut query, filter, lower_bound);
+    push_index_conditions(&mut query, filter);
     if let Some(end) = end {
-        query.push(" AND id <= ").push_bind(end);
+        query.push(if filter.sort == SortOrder::Oldest { " AND id <= " } else { " AND id >= " }).push_bind(end);
     }
     if let Some(after) = filter.placed_after {
         query.push(" AND placed_at > ").push_bind(after.to_offset_date_time());
@@ -140,15 +180,18 @@ async fn window(
     if let Some(status) = filter.status {
         query.push(" AND status = ").push_bind(status_code(status));
     }
-    query.push(" ORDER BY id LIMIT ").push_bind(max as i64);
+    query.push(filter.sort.clause()).push(" LIMIT ").push_bind(max as i64);
     // The join does not guarantee the order of the inner query.
-    query.push(") AS page ON true ORDER BY page.id");
+    query.push(") AS page ON true").push(filter.sort.clause());
     SnapshotResult::from_rows(&query.build().fetch_all(server).await?)
 }
 
 /// Adds the conditions that the primary key or the index on customers serves.
-fn push_index_conditions(query: &mut QueryBuilder<Postgres>, filter: &OrderFilter, lower_bound: Uuid) {
-    query.push(" WHERE id > ").push_bind(lower_bound);
+fn push_index_conditions(query: &mut QueryBuilder<Postgres>, filter: &OrderFilter) {
+    query.push(" WHERE id > ").push_bind(filter.lower_bound());
+    if let (SortOrder::Newest, Some(cursor)) = (filter.sort, filter.cursor) {
+        query.push(" AND id < ").push_bind(cursor.as_uuid());
+    }
     if let Some(customer) = &filter.customer_id {
         query.push(" AND customer_id = ").push_bind(customer.as_str().to_owned());
     }
@@ -171,7 +214,14 @@ mod tests {
 
     #[test]
     fn an_orders_id_is_above_the_bound_of_its_own_time() {
-        let mut filter = OrderFilter { customer_id: None, status: None, placed_after: None, cursor: None, limit: 1 };
+        let mut filter = OrderFilter {
+            sort: SortOrder::Oldest,
+            customer_id: None,
+            status: None,
+            placed_after: None,
+            cursor: None,
+            limit: 1,
+        };
         for _ in 0..1_000 {
             let order = new_order();
             filter.placed_after = Some(order.placed_at);
@@ -184,6 +234,7 @@ mod tests {
         let early: OrderId = "01900000-0000-7000-8000-000000000000".parse().unwrap();
         let late: OrderId = "01ff0000-0000-7000-8000-000000000000".parse().unwrap();
         let filter = |cursor| OrderFilter {
+            sort: SortOrder::Oldest,
             customer_id: None,
             status: None,
             placed_after: Some("2025-11-24T00:00:00Z".parse().unwrap()),

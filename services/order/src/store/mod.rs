@@ -27,7 +27,7 @@ use sqlx::{PgPool, postgres::PgConnectOptions};
 use self::read::CachedOrder;
 pub use self::{
     insert::{Attempt, InsertOutcome, OrderWriter},
-    list::{OrderFilter, OrderPage},
+    list::{OrderFilter, OrderPage, SortOrder},
     stock_events::{DecidedOrder, StockEventBatch},
 };
 use crate::SOURCE;
@@ -38,6 +38,8 @@ const APPLICATION: &str = "plumbline-order";
 const INSERT_CATALOGUE_DEAD_LETTER: &str =
     "INSERT INTO catalogue_dead_letters (partition, message_offset) VALUES ($1, $2)
      ON CONFLICT DO NOTHING";
+
+const IS_KEY_USED: &str = "SELECT EXISTS (SELECT FROM idempotency WHERE key = $1)";
 
 /// Append only: databases store the checksum of each migration.
 const MIGRATIONS: &[(&str, &str)] = &[("orders", include_str!("../../migrations/0001_orders.sql"))];
@@ -111,6 +113,14 @@ impl Store {
     /// Returns a writer with a connection of its own.
     pub fn writer(&self) -> OrderWriter {
         OrderWriter::new(self.options.clone(), self.single_statement.clone())
+    }
+
+    /// Returns whether an idempotency key belongs to an order.
+    ///
+    /// # Errors
+    /// Returns an error if the database fails.
+    pub async fn is_key_used(&self, key: &str) -> Result<bool, Error> {
+        Ok(sqlx::query_scalar(IS_KEY_USED).bind(key).fetch_one(&self.pool).await?)
     }
 
     /// Sends pending cache updates and closes all connections of the pool.

@@ -44,36 +44,36 @@ const NOT_PENDING: i32 = 2;
 /// primary keys.
 const APPLY_DECISIONS: &str = "
     WITH positions AS (
-        SELECT topic, partition, batch.next_offset
-          FROM unnest($1::text[], $2::integer[], $3::bigint[], $4::bigint[])
-               AS batch (topic, partition, next_offset, first_offset)
+        SELECT topic, partition, batch.next_offset, greatest(stored.max_timestamp, batch.max_timestamp) AS latest
+          FROM unnest($1::text[], $2::integer[], $3::bigint[], $4::bigint[], $5::bigint[])
+               AS batch (topic, partition, next_offset, first_offset, max_timestamp)
           JOIN inbox_position AS stored USING (topic, partition)
-         WHERE stored.next_offset <= batch.first_offset
+         WHERE stored.next_offset = batch.first_offset
          ORDER BY topic, partition FOR UPDATE OF stored
     ), pending AS (
         SELECT event.*
-          FROM unnest($5::uuid[], $6::smallint[], $7::timestamptz[], $8::timestamptz[], $9::timestamptz[], $10::jsonb[])
+          FROM unnest($6::uuid[], $7::smallint[], $8::timestamptz[], $9::timestamptz[], $10::timestamptz[], $11::jsonb[])
                WITH ORDINALITY AS event (id, status, published_at, received_at, reserved_at, rejection, ordinal)
           JOIN orders USING (id)
          WHERE orders.status = 0 AND orders.reserved_at IS NULL
          ORDER BY event.id FOR UPDATE OF orders
     ), checks AS MATERIALIZED (
         SELECT CASE WHEN (SELECT count(*) FROM positions) < cardinality($1) THEN 1
-                    WHEN (SELECT count(*) FROM pending) < cardinality($5) THEN 2
+                    WHEN (SELECT count(*) FROM pending) < cardinality($6) THEN 2
                     ELSE 0 END AS error
     ), advanced AS (
-        UPDATE inbox_position AS stored SET next_offset = positions.next_offset FROM positions
+        UPDATE inbox_position AS stored SET next_offset = positions.next_offset, max_timestamp = latest FROM positions
          WHERE (stored.topic, stored.partition) = (positions.topic, positions.partition)
            AND (SELECT error FROM checks) = 0
     ), updated AS (
-        UPDATE orders SET status = event.status, decided_at = $11, published_at = event.published_at,
+        UPDATE orders SET status = event.status, decided_at = $12, published_at = event.published_at,
                           received_at = event.received_at, reserved_at = event.reserved_at, rejection = event.rejection
           FROM pending AS event WHERE orders.id = event.id AND (SELECT error FROM checks) = 0
-        RETURNING event.ordinal, orders.status, orders.placed_at, CASE WHEN $15 THEN row_to_json(orders) END AS order_row,
+        RETURNING event.ordinal, orders.status, orders.placed_at, CASE WHEN $16 THEN row_to_json(orders) END AS order_row,
                   pg_current_xact_id()::text::bigint AS xid, pg_current_snapshot()::text AS snapshot
     ), new_frames AS (
         INSERT INTO outbox (bucket, message_count, messages)
-        SELECT * FROM unnest($12::smallint[], $13::integer[], $14::bytea[]) WHERE (SELECT error FROM checks) = 0
+        SELECT * FROM unnest($13::smallint[], $14::integer[], $15::bytea[]) WHERE (SELECT error FROM checks) = 0
     )
     SELECT updated.*, error FROM checks LEFT JOIN updated ON true";
 

@@ -13,7 +13,7 @@ use order::SERVICE;
 use serde_json::Value;
 use testkit::{sql::owned_buckets, wait_until};
 
-use crate::env::{ServiceProcess, TestClient, TestEnv, wait_for};
+use crate::env::{ServiceProcess, TestEnv, wait_for};
 
 const BATCH: Name = Name::literal("order.commit.batch_max");
 
@@ -45,10 +45,6 @@ impl CoordinatedFixture {
 
 fn registered(instances: &Instances) -> Vec<(String, String)> {
     instances.list().iter().map(|instance| (instance.id.to_string(), instance.address.clone())).collect()
-}
-
-async fn metrics(client: &TestClient) -> String {
-    String::from_utf8(client.get("/metrics").await.body).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -87,11 +83,11 @@ async fn a_live_setting_takes_effect_and_an_invalid_value_is_rejected() {
     assert!(matches!(rejected, SetError::InvalidValue { .. }), "{rejected}");
     control.set(&BATCH, Some("1"), "a test").await.unwrap();
     let is = |value: &str| format!("plumbline_coordination_setting{{plumbline_setting=\"{BATCH}\"}} {value}");
-    wait_for("the setting to be applied", || async { metrics(&process.client).await.contains(&is("1")).then_some(()) })
+    wait_for("the setting to be applied", || async { process.client.metrics().await.contains(&is("1")).then_some(()) })
         .await;
 
     join_all((0..10).map(|_| process.client.place(&[("A", 1)]))).await;
-    let text = metrics(&process.client).await;
+    let text = process.client.metrics().await;
     let changed = format!("plumbline_coordination_settings_changed_total{{plumbline_setting=\"{BATCH}\"}} 1");
     for expected in ["plumbline_order_commit_batch_size_sum 10", "plumbline_order_commit_batch_size_count 10", &changed]
     {
@@ -99,7 +95,7 @@ async fn a_live_setting_takes_effect_and_an_invalid_value_is_rejected() {
     }
     control.set(&BATCH, None, "a test").await.unwrap();
     wait_for("the default to be restored", || async {
-        metrics(&process.client).await.contains(&is("256")).then_some(())
+        process.client.metrics().await.contains(&is("256")).then_some(())
     })
     .await;
 }
@@ -143,7 +139,7 @@ async fn orders_are_accepted_without_one_coordinator_and_without_all() {
     }
     order().await;
     wait_for("the instance to report that no coordinator is available", || async {
-        metrics(&process.client).await.contains("plumbline_coordination_connected 0").then_some(())
+        process.client.metrics().await.contains("plumbline_coordination_connected 0").then_some(())
     })
     .await;
     let response = process.client.get("/readyz").await;

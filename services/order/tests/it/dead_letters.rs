@@ -98,8 +98,9 @@ async fn events_of_an_unknown_type_are_skipped_and_counted() {
     env.inventory.reserves(&order).await;
     process.client.wait_for_status(order.id, OrderStatus::Confirmed).await;
     wait_for("both events to be counted", || async {
-        let metrics = String::from_utf8(process.client.get("/metrics").await.body).unwrap();
+        let metrics = process.client.metrics().await;
         let is_counted = |topic: Topic| {
+            let topic = env.variables.topics().name(topic);
             metrics.contains(&format!("plumbline_consumer_skipped_total{{messaging_destination_name=\"{topic}\"}} 1"))
         };
         (is_counted(Topic::Stock) && is_counted(Topic::Catalog)).then_some(())

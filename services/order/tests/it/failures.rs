@@ -185,3 +185,24 @@ async fn orders_beyond_the_queue_capacity_are_rejected_immediately() {
     }
     assert_eq!(env.number("SELECT count(*) FROM orders").await, accepted);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_locks_of_a_paused_instance_are_released() {
+    let env = TestEnv::new().await;
+    let events = env.published_events();
+    let paused = ServiceProcess::start_with(&env, &[("PLUMBLINE_STOP_AT", "consumer.before-commit")]).await;
+    let order = paused.client.place(&[("A", 1)]).await;
+    events.wait_for_first::<contracts::event::OrderPlaced>(order.id).await;
+    // Releases are applied in a transaction, so the instance stops with its buckets, an inbox row and the order locked.
+    env.inventory.releases(order.id, contracts::event::ReleaseReason::Expired).await;
+    let status = format!("/proc/{}/status", paused.id());
+    testkit::wait_until("the instance to stop", async || {
+        std::fs::read_to_string(&status).unwrap().contains("(stopped)")
+    })
+    .await;
+
+    let other = env.instance().await;
+    other.wait_for_status(order.id, OrderStatus::Rejected).await;
+    let next = other.place(&[("A", 1)]).await;
+    events.wait_for_first::<contracts::event::OrderPlaced>(next.id).await;
+}

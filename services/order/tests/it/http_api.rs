@@ -90,7 +90,7 @@ async fn an_unsupported_method_is_answered_with_the_allowed_ones() {
     let order_service = env.instance().await;
     let response = order_service.send(order_service.request(Method::DELETE, "/orders")).await;
     response.problem(405);
-    assert_eq!(response.header("allow"), Some("GET, POST"));
+    assert_eq!(response.header("allow"), Some("GET, HEAD, POST"));
 }
 
 fn bodies(client: &TestClient) -> Vec<Case> {
@@ -174,8 +174,6 @@ fn headers(client: &TestClient) -> Vec<Case> {
         with("key too long", "Idempotency-Key", "k".repeat(256)),
         with("empty key", "Idempotency-Key", String::new()),
         with("key with invalid characters", "Idempotency-Key", "clé".to_owned()),
-        with("wait too long", "Prefer", "wait=31".to_owned()),
-        with("negative wait", "Prefer", "wait=-1".to_owned()),
     ]
 }
 

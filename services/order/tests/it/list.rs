@@ -117,3 +117,20 @@ async fn all(client: &TestClient, filters: &str, limit: u16) -> Vec<OrderId> {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn orders_are_listed_newest_first_on_request() {
+    let env = TestEnv::new().await;
+    let instance = env.instance().await;
+    let mut expected = Vec::new();
+    for _ in 0..3 {
+        expected.insert(0, instance.place(&[("A", 1)]).await);
+    }
+    for filter in ["", "&status=PENDING&customer_id=17850&placed_after=2020-01-01T00:00:00Z"] {
+        let path = format!("/orders?sort=newest&limit=2{filter}");
+        let first: Page<Order> = instance.get(&path).await.json();
+        let last: Page<Order> = instance.get(&format!("{path}&cursor={}", first.next_cursor.unwrap())).await.json();
+        assert_eq!(([first.items, last.items].concat(), last.next_cursor), (expected.clone(), None));
+    }
+    instance.get("/orders?sort=up").await.problem(400);
+}

@@ -213,8 +213,7 @@ async fn orders_and_commits_are_counted_in_the_metrics() {
     let order = process.client.place(&[("A", 1)]).await;
     env.inventory.reserves(&order).await;
     process.client.wait_for_status(order.id, OrderStatus::Confirmed).await;
-    let response = process.client.get("/metrics").await;
-    let metrics = String::from_utf8(response.body).unwrap();
+    let metrics = process.client.metrics().await;
     for metric in [
         "plumbline_order_placed_total 1",
         "plumbline_order_decided_total{plumbline_order_status=\"CONFIRMED\"} 1",
@@ -225,4 +224,26 @@ async fn orders_and_commits_are_counted_in_the_metrics() {
     ] {
         assert!(metrics.contains(metric), "{metric} not found in:\n{metrics}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_order_is_refused_if_its_expected_price_has_changed_unless_it_is_a_retry() {
+    let env = TestEnv::new().await;
+    let instance = env.instance().await;
+    let price = |minor| contracts::Money { minor, currency: contracts::Currency::GBP };
+    let at = |minor| serde_json::json!({"lines": [{"sku": "A", "quantity": 1, "expected_unit_price": price(minor)}]});
+    let first = instance.post(&at(255), &[("Idempotency-Key", "first")]).await.order(202);
+
+    let (sku, name) = ("A".parse().unwrap(), "A".to_owned());
+    env.inventory.publish(&contracts::event::ProductUpserted { sku, name, unit_price: price(300), version: 2 }).await;
+    testkit::wait_until("the new price", async || instance.post(&at(300), &[]).await.status == 202).await;
+
+    let refused = instance.post(&at(255), &[("Idempotency-Key", "second")]).await.problem(409);
+    assert_eq!(refused.errors[0].detail, "is 2.55 GBP, but the order would be charged 3.00 GBP");
+    assert_eq!(instance.post(&at(255), &[("Idempotency-Key", "first")]).await.order(202), first);
+    assert_eq!(env.number("SELECT count(*) FROM orders").await, 2);
+
+    let unknown = instance.post(&order_request(&[("NEW", 1)]), &[]).await;
+    assert!(unknown.problem(400).detail.contains("retry in a second"));
+    assert_eq!(unknown.header("retry-after"), Some("1"));
 }

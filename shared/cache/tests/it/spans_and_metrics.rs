@@ -23,7 +23,7 @@ pub(crate) fn record_telemetry(runtime: &Runtime, address: &str) {
     let settings = TelemetryConfig { service_name: "plumbline-cache", instance_id, log_filter, log_format };
     let guard = telemetry::init(settings).unwrap();
     runtime.block_on(use_cache(address));
-    let metrics = telemetry::metrics::prometheus_text();
+    let metrics = testkit::without_scope(&telemetry::metrics::prometheus_text());
     metrics.lines().filter(|line| line.starts_with("plumbline_cache")).for_each(send);
     send("end");
     guard.shutdown(Duration::from_secs(10));

@@ -39,7 +39,7 @@ pub(crate) fn record_telemetry(runtime: &Runtime, url: &str) {
         tokio::time::sleep(HOLD_TIME).await;
         assert!(guard.release().await.held);
     });
-    let metrics = telemetry::metrics::prometheus_text();
+    let metrics = testkit::without_scope(&telemetry::metrics::prometheus_text());
     metrics.lines().filter(|line| line.starts_with("plumbline_locks")).for_each(send);
     send("end");
     telemetry_guard.shutdown(Duration::from_secs(10));
@@ -63,9 +63,11 @@ async fn locks_are_recorded_as_spans_and_metrics() {
         assert_eq!(span.parent_span_id, 0x00f0_67aa_0ba9_02b7_u64.to_be_bytes(), "{span:?}");
     }
     let failed = |span: &Span| span.status.as_ref().is_some_and(|status| status.code == StatusCode::Error as i32);
+    assert!(!spans.iter().any(failed), "contention is not an error");
+    let has_outcome = |span: &Span| span.attributes.iter().any(|attribute| attribute.key == "plumbline.outcome");
     let [rejected, acquired, held] = [("take lock", true), ("take lock", false), ("hold lock", false)]
-        .map(|(name, fails)| spans.iter().find(|span| span.name == name && failed(span) == fails).unwrap());
-    assert_eq!(attribute(rejected, "error.type"), "busy");
+        .map(|(name, rejected)| spans.iter().find(|span| span.name == name && has_outcome(span) == rejected).unwrap());
+    assert_eq!(attribute(rejected, "plumbline.outcome"), "busy");
     assert_eq!(
         (attribute(acquired, "plumbline.lock.keys"), attribute(acquired, "plumbline.lock.strategy")),
         ("2".into(), "redis".into())

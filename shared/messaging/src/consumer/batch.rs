@@ -7,14 +7,13 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-use contracts::event::Topic;
 use telemetry::{
     context::{PropagatedContext, TraceContext},
     names::plumbline,
     spans::Span,
 };
 
-use crate::{InvalidMessage, Message, TopicNames, inbox, trace::BatchSpans};
+use crate::{InvalidMessage, Message, checkpoint::Checkpoints, inbox, trace::BatchSpans};
 
 /// Messages committed in one transaction, in order within each partition.
 #[derive(Debug)]
@@ -75,22 +74,21 @@ impl MessageBatch {
         self.spans.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn new(messages: Vec<Message>, topics: &TopicNames, spans: BatchSpans) -> Self {
-        let mut offsets: BTreeMap<(Topic, i32), (i64, i64)> = BTreeMap::new();
+    pub(super) fn new(messages: Vec<Message>, checkpoints: &Checkpoints, spans: BatchSpans) -> Self {
+        let mut ranges = BTreeMap::new();
         for message in &messages {
-            let end = message.offset + 1;
-            offsets.entry((message.topic, message.partition)).or_insert((message.offset, end)).1 = end;
+            let range = ranges.entry(message.topic_partition()).or_insert_with_key(|partition| inbox::OffsetRange {
+                topic_name: message.topic_name.to_string(),
+                topic: message.topic,
+                partition: message.partition,
+                start: checkpoints.get(partition).map_or(0, |checkpoint| checkpoint.next_offset),
+                end: 0,
+                max_timestamp: 0,
+            });
+            range.end = message.offset + 1;
+            range.max_timestamp = range.max_timestamp.max(message.timestamp.unix_millis());
         }
-        let offset_ranges = offsets
-            .into_iter()
-            .map(|((topic, partition), (start, end))| inbox::OffsetRange {
-                topic_name: topics.name(topic),
-                topic,
-                partition,
-                start,
-                end,
-            })
-            .collect();
+        let offset_ranges = ranges.into_values().collect();
         Self {
             messages,
             offset_ranges,
@@ -117,7 +115,11 @@ impl BatchMessage {
 
     /// Returns the trace context and baggage for events published because of the message.
     pub fn propagated_context(&self) -> PropagatedContext {
-        PropagatedContext { trace: self.trace_context(), baggage: self.baggage.clone() }
+        PropagatedContext {
+            trace: self.trace_context(),
+            trace_state: self.trace_state.clone(),
+            baggage: self.baggage.clone(),
+        }
     }
 
     /// Modifies the span of the message if it is recorded.

@@ -3,8 +3,8 @@
 use std::{sync::Arc, thread, time::Duration};
 
 use rdkafka::{
-    ClientConfig, Message as _, Offset, TopicPartitionList,
-    consumer::{BaseConsumer, Consumer},
+    ClientConfig, ClientContext, Message as _, Offset, Statistics, TopicPartitionList,
+    consumer::{BaseConsumer, Consumer, ConsumerContext, Rebalance},
     error::KafkaError,
 };
 use tokio_util::sync::CancellationToken;
@@ -12,22 +12,23 @@ use tokio_util::sync::CancellationToken;
 use super::{
     BatchSettings, Config,
     buffer::MessageBuffer,
-    lag::{ConsumerLag, STATISTICS_INTERVAL_MS, StatisticsContext},
+    lag::{ConsumerLag, STATISTICS_INTERVAL_MS},
+    offsets::InboxOffsets,
 };
 use crate::{Message, TopicNames, inbox};
 
 const POLL_TIMEOUT: Duration = Duration::from_millis(100);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) struct Fetcher {
-    consumer: BaseConsumer<StatisticsContext>,
+    consumer: BaseConsumer<Context>,
     topics: TopicNames,
 }
 
 impl Fetcher {
-    pub(super) fn new(config: &Config) -> Result<Self, KafkaError> {
-        let context = StatisticsContext(ConsumerLag::new(&config.group, &config.topics));
-        let consumer: BaseConsumer<StatisticsContext> = ClientConfig::new()
+    pub(super) fn new(config: &Config, offsets: Arc<InboxOffsets>) -> Result<Self, KafkaError> {
+        let context =
+            Context { lag: ConsumerLag::new(&config.group, &config.topics), topics: config.topics.clone(), offsets };
+        let consumer: BaseConsumer<Context> = ClientConfig::new()
             .set("bootstrap.servers", &config.bootstrap)
             .set("group.id", config.topics.group(&config.group))
             .set("enable.auto.commit", "true")
@@ -57,7 +58,7 @@ impl Fetcher {
 
     /// Returns the lag of this consumer.
     pub(super) fn lag(&self) -> &ConsumerLag {
-        &self.consumer.context().0
+        &self.consumer.context().lag
     }
 
     /// Fetches messages on a separate thread, because polling librdkafka blocks. Ends when `stopped` is cancelled or
@@ -101,8 +102,7 @@ impl Fetcher {
         self.consumer.unsubscribe();
     }
 
-    /// Stores the offsets for the next automatic commit. They only save reading messages again; the inbox offsets
-    /// decide what is processed.
+    /// Stores the offsets for the next automatic commit. Only monitoring tools read them.
     pub(super) fn store_offsets(&self, ranges: &[inbox::OffsetRange]) {
         let mut offsets = TopicPartitionList::with_capacity(ranges.len());
         for range in ranges {
@@ -113,13 +113,32 @@ impl Fetcher {
             tracing::debug!(%error, "failed to store offsets; the partition may have been reassigned");
         }
     }
+}
 
-    /// Returns the first offset and the end of a partition, or `None` if the broker does not answer.
-    pub(super) async fn watermarks(self: &Arc<Self>, topic: &str, partition: i32) -> Option<(i64, i64)> {
-        let (fetcher, topic) = (self.clone(), topic.to_owned());
-        tokio::task::spawn_blocking(move || fetcher.consumer.fetch_watermarks(&topic, partition, REQUEST_TIMEOUT).ok())
-            .await
-            .ok()
-            .flatten()
+struct Context {
+    lag: Arc<ConsumerLag>,
+    topics: TopicNames,
+    offsets: Arc<InboxOffsets>,
+}
+
+impl ClientContext for Context {
+    fn stats(&self, statistics: Statistics) {
+        self.lag.update(&statistics);
+    }
+}
+
+impl ConsumerContext for Context {
+    /// Starts assigned partitions at their inbox offsets. The group's offsets are ahead of a restored database.
+    fn pre_rebalance(&self, _: &BaseConsumer<Self>, rebalance: &Rebalance<'_>) {
+        let Rebalance::Assign(assigned) = rebalance else { return };
+        // The previous owner has probably advanced them.
+        self.offsets.mark_stale();
+        let checkpoints = self.offsets.checkpoints();
+        for mut assigned in assigned.elements() {
+            let known =
+                self.topics.parse(assigned.topic()).and_then(|topic| checkpoints.get(&(topic, assigned.partition())));
+            let set = assigned.set_offset(known.map_or(Offset::Beginning, |known| Offset::Offset(known.next_offset)));
+            debug_assert!(set.is_ok(), "inbox offsets are valid offsets");
+        }
     }
 }

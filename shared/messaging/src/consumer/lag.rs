@@ -7,7 +7,7 @@ use std::{
 };
 
 use contracts::{Timestamp, event::Topic};
-use rdkafka::{Statistics, client::ClientContext, consumer::ConsumerContext};
+use rdkafka::Statistics;
 
 use crate::{Message, TopicNames, trace};
 
@@ -21,7 +21,7 @@ static CONSUMERS: Mutex<Vec<Weak<ConsumerLag>>> = Mutex::new(Vec::new());
 #[derive(Debug)]
 pub(crate) struct PartitionAssignment {
     pub(crate) group: String,
-    pub(crate) topic: Topic,
+    pub(crate) topic: String,
     pub(crate) partition: i32,
 }
 
@@ -39,7 +39,8 @@ pub(crate) fn for_each_partition(mut observe: impl FnMut(&PartitionAssignment, L
     for consumer in consumers {
         for (&(topic, partition), lag) in &*lock(&consumer.partitions) {
             let Some(messages) = lag.messages else { continue };
-            let assignment = PartitionAssignment { group: consumer.group.clone(), topic, partition };
+            let assignment =
+                PartitionAssignment { group: consumer.group.clone(), topic: consumer.topics.name(topic), partition };
             let age = lag.last_processed.map(|at| trace::duration(Timestamp::now().micros_since(at)));
             let time = if messages == 0 { Some(Duration::ZERO) } else { age };
             observe(&assignment, Lag { messages, time });
@@ -82,17 +83,13 @@ impl ConsumerLag {
             }
         }
     }
-}
 
-/// The librdkafka client context that receives consumer statistics.
-pub(super) struct StatisticsContext(pub(super) Arc<ConsumerLag>);
-
-impl ClientContext for StatisticsContext {
-    fn stats(&self, statistics: Statistics) {
-        let mut partitions = lock(&self.0.partitions);
+    /// Takes the lag from librdkafka's statistics.
+    pub(super) fn update(&self, statistics: &Statistics) {
+        let mut partitions = lock(&self.partitions);
         partitions.values_mut().for_each(|partition| partition.messages = None);
         for (name, topic) in &statistics.topics {
-            let Some(topic_id) = self.0.topics.parse(name) else { continue };
+            let Some(topic_id) = self.topics.parse(name) else { continue };
             for (&number, partition) in &topic.partitions {
                 // The lag is negative if it is unknown or the partition is not assigned. Partition -1 is for
                 // messages without a partition.
@@ -103,8 +100,6 @@ impl ClientContext for StatisticsContext {
         }
     }
 }
-
-impl ConsumerContext for StatisticsContext {}
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     // No code that holds the lock can panic, except when out of memory.
@@ -119,7 +114,7 @@ mod tests {
     fn lag_is_reported_only_for_assigned_partitions() {
         let topics = TopicNames::default();
         let lag = ConsumerLag::new("lag-test", &topics);
-        let context = StatisticsContext(Arc::clone(&lag));
+
         let statistics = |lag: i64| {
             let mut statistics = Statistics::default();
             let mut topic = rdkafka::statistics::Topic::default();
@@ -132,18 +127,18 @@ mod tests {
             let mut reported = Vec::new();
             for_each_partition(|assignment, lag| {
                 if assignment.group == "lag-test" {
-                    reported.push((assignment.topic, assignment.partition, lag));
+                    reported.push((topics.parse(&assignment.topic).unwrap(), assignment.partition, lag));
                 }
             });
             reported
         };
-        context.stats(statistics(7));
+        lag.update(&statistics(7));
         assert_eq!(reported(), [(Topic::Orders, 3, Lag { messages: 7, time: None })]);
-        context.stats(statistics(0));
+        lag.update(&statistics(0));
         assert_eq!(reported(), [(Topic::Orders, 3, Lag { messages: 0, time: Some(Duration::ZERO) })]);
-        context.stats(statistics(-1));
+        lag.update(&statistics(-1));
         assert_eq!(reported(), []);
-        drop((lag, context));
+        drop(lag);
         assert_eq!(reported(), []);
     }
 }

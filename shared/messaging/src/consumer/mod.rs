@@ -4,7 +4,9 @@ mod batch;
 mod buffer;
 mod fetcher;
 pub(crate) mod lag;
+mod offsets;
 mod processor;
+mod session;
 
 use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
@@ -18,14 +20,10 @@ use sqlx::PgPool;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
+use self::session::Session;
 pub use self::{
     batch::{BatchMessage, MessageBatch, Received},
     processor::PendingBatches,
-};
-use self::{
-    buffer::{BufferReader, MessageBuffer},
-    fetcher::Fetcher,
-    processor::{BatchBuilder, BatchProcessor},
 };
 use crate::{TopicNames, inbox};
 
@@ -179,7 +177,6 @@ pub trait Handler: Send + Sync + 'static {
 pub struct Handle {
     stop: CancellationToken,
     task: JoinHandle<()>,
-    fetch_thread: std::thread::JoinHandle<()>,
 }
 
 impl Handle {
@@ -188,7 +185,6 @@ impl Handle {
         self.stop.cancel();
         // A task that panicked has already logged it.
         let _ = self.task.await;
-        let _ = tokio::task::spawn_blocking(|| self.fetch_thread.join()).await;
     }
 }
 
@@ -198,13 +194,7 @@ impl Handle {
 /// Returns an error if the Kafka client rejects its configuration.
 pub fn start(config: Config, inbox: PgPool, handler: impl Handler) -> Result<Handle, KafkaError> {
     let stop = CancellationToken::new();
-    let stopped = stop.clone();
-    // The next batch fills up while one is being processed.
-    let buffer = Arc::<MessageBuffer>::default();
-    let fetcher = Arc::new(Fetcher::new(&config)?);
-    let fetch_thread = fetcher.clone().spawn(&config.batching, buffer.clone(), stopped.clone());
-    let builder = BatchBuilder::new(fetcher, inbox, config.topics, config.group);
-    let reader = BufferReader { buffer, settings: config.batching };
-    let task = tokio::spawn(BatchProcessor::new(builder, reader, handler).run(stopped));
-    Ok(Handle { stop, task, fetch_thread })
+    let first = Session::new(&config, &inbox, &stop)?;
+    let task = tokio::spawn(session::run_all(first, config, inbox, handler, stop.clone()));
+    Ok(Handle { stop, task })
 }

@@ -1,42 +1,36 @@
 //! Processing of batches: skips messages already processed, and retries until the handler has committed the rest.
 
-use std::{collections::HashMap, fmt, future::pending, sync::Arc};
+use std::{fmt, future::pending, sync::Arc, time::Duration};
 
-use contracts::{Timestamp, event::Topic};
-use sqlx::PgPool;
+use contracts::Timestamp;
 use telemetry::{context::TraceContext, logs::with_trace};
 use tokio_util::sync::CancellationToken;
 
-use super::{HandleError, Handler, MessageBatch, buffer::BufferReader, fetcher::Fetcher};
+use super::{HandleError, Handler, MessageBatch, buffer::BufferReader, fetcher::Fetcher, offsets::InboxOffsets};
 use crate::{
-    Message, RETRY_BACKOFF, TopicNames, crash, inbox,
+    Message, RETRY_BACKOFF, crash,
     metric_definitions::METRICS,
-    trace::{self, BatchSpans, PreviousAttempts},
+    trace::{BatchSpans, PreviousAttempts},
 };
 
+/// Time limit of one attempt. A statement never returns if the database's machine disappears.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(120);
+
 /// The task that passes batches to the handler and retries them until they are committed.
-pub(super) struct BatchProcessor<H> {
+pub(super) struct BatchProcessor<'h, H> {
     builder: BatchBuilder,
-    handler: H,
+    handler: &'h H,
     reader: BufferReader,
-    /// Messages that were fetched but not added to the batch being processed.
-    fetched: Option<Vec<Message>>,
 }
 
-impl<H: Handler> BatchProcessor<H> {
-    pub(super) fn new(builder: BatchBuilder, reader: BufferReader, handler: H) -> Self {
-        Self { builder, handler, reader, fetched: None }
+impl<'h, H: Handler> BatchProcessor<'h, H> {
+    pub(super) fn new(builder: BatchBuilder, reader: BufferReader, handler: &'h H) -> Self {
+        Self { builder, handler, reader }
     }
 
     pub(super) async fn run(mut self, stopped: CancellationToken) {
         loop {
-            let messages = match self.fetched.take() {
-                Some(messages) => Some(messages),
-                None => tokio::select! {
-                    messages = self.reader.next() => messages,
-                    () = stopped.cancelled() => None,
-                },
-            };
+            let messages = stopped.run_until_cancelled(self.reader.next()).await.flatten();
             let Some(messages) = messages else { break };
             if self.process(messages, &stopped).await.is_none() {
                 break;
@@ -49,15 +43,16 @@ impl<H: Handler> BatchProcessor<H> {
         let started_at = tokio::time::Instant::now();
         let mut previous: Option<PreviousAttempts> = None;
         let mut backoff = RETRY_BACKOFF;
+        let topic = messages.first()?.topic_name.clone();
         loop {
             match self.try_process(messages, previous).await {
                 Ok(trace) => {
-                    METRICS.batch_duration.record(started_at.elapsed(), trace);
+                    METRICS.processed(topic, &self.builder.group, started_at.elapsed(), trace);
                     return Some(());
                 }
                 Err((HandleError::Superseded, rest)) => {
                     METRICS.superseded.add(1, &[]);
-                    self.builder.offsets.clear();
+                    self.builder.offsets.mark_stale();
                     previous = previous.map(|previous| PreviousAttempts { ended_at: Timestamp::now(), ..previous });
                     messages = rest;
                 }
@@ -85,19 +80,18 @@ impl<H: Handler> BatchProcessor<H> {
         messages: Vec<Message>,
         previous: Option<PreviousAttempts>,
     ) -> Result<Option<TraceContext>, (HandleError, Vec<Message>)> {
-        if let Err(error) = self.builder.load_offsets(&messages).await {
+        if let Err(error) = self.builder.offsets.refresh_if_stale(&messages).await {
+            let error = HandleError::from(error);
             self.builder.start_spans(&messages, previous).fail(error.class(), &error);
             return Err((error, messages));
         }
         let Some(batch) = self.builder.build(messages, previous) else { return Ok(None) };
         let trace = batch.trace_context();
-        let mut pending = PendingBatches {
-            reader: &mut self.reader,
-            fetched: &mut self.fetched,
-            builder: &mut self.builder,
-            batches: vec![batch.clone()],
-        };
-        let handled = self.handler.handle(&batch, &mut pending).await;
+        let mut pending =
+            PendingBatches { reader: &mut self.reader, builder: &mut self.builder, batches: vec![batch.clone()] };
+        let handled = tokio::time::timeout(ATTEMPT_TIMEOUT, self.handler.handle(&batch, &mut pending))
+            .await
+            .unwrap_or_else(|elapsed| Err(HandleError::Unavailable { class: "timeout", source: elapsed.into() }));
         let batches = pending.batches;
         drop(batch);
         if let Err(error) = handled {
@@ -122,7 +116,7 @@ fn messages_of(batch: Arc<MessageBatch>) -> Vec<Message> {
 /// [`inbox::merge`](crate::inbox::merge)). If processing fails, all messages are retried as one batch.
 pub struct PendingBatches<'a> {
     reader: &'a mut BufferReader,
-    fetched: &'a mut Option<Vec<Message>>,
+
     builder: &'a mut BatchBuilder,
     batches: Vec<Arc<MessageBatch>>,
 }
@@ -142,19 +136,11 @@ impl PendingBatches<'_> {
     /// Waits for the next messages and adds them as a batch. Cancel safe.
     pub async fn fetch_next(&mut self) -> Arc<MessageBatch> {
         loop {
-            let messages = match self.fetched {
-                Some(messages) => messages,
-                None => match self.reader.next().await {
-                    Some(messages) => self.fetched.insert(messages),
-                    // The consumer is shutting down.
-                    None => pending().await,
-                },
+            let Some(messages) = self.reader.next().await else {
+                // The session is ending.
+                return pending().await;
             };
-            if self.builder.load_offsets(messages).await.is_err() {
-                // The messages stay in `fetched` and become a batch of their own, which reports the error.
-                pending::<()>().await;
-            }
-            if let Some(batch) = self.fetched.take().and_then(|messages| self.builder.build(messages, None)) {
+            if let Some(batch) = self.builder.build(messages, None) {
                 self.batches.push(batch.clone());
                 return batch;
             }
@@ -164,31 +150,26 @@ impl PendingBatches<'_> {
 
 /// A builder of batches that skips messages already processed.
 pub(super) struct BatchBuilder {
-    offsets: InboxOffsets,
-    fetcher: Arc<Fetcher>,
-    topics: TopicNames,
-    group: String,
+    pub(super) offsets: Arc<InboxOffsets>,
+    pub(super) fetcher: Arc<Fetcher>,
+    pub(super) group: String,
 }
 
 impl BatchBuilder {
-    pub(super) fn new(fetcher: Arc<Fetcher>, inbox: PgPool, topics: TopicNames, group: String) -> Self {
-        Self { offsets: InboxOffsets::new(inbox, topics.clone()), fetcher, topics, group }
-    }
-
-    /// Loads the inbox offsets of partitions seen for the first time. Must be called before [`build`](Self::build).
-    async fn load_offsets(&mut self, messages: &[Message]) -> Result<(), HandleError> {
-        self.offsets.load(messages, &self.fetcher).await
-    }
-
-    /// Builds a batch of the unprocessed messages, or returns `None` if there are none.
+    /// Builds a batch of the unprocessed messages, or returns `None` if there are none or the session is ending.
     fn build(&self, mut messages: Vec<Message>, previous: Option<PreviousAttempts>) -> Option<Arc<MessageBatch>> {
-        trace::record_redelivered(&self.offsets.remove_processed(&mut messages));
+        let checkpoints = self.offsets.checkpoints_for(&messages)?;
+        let is_processed = |message: &Message| {
+            checkpoints.get(&message.topic_partition()).is_some_and(|known| message.offset < known.next_offset)
+        };
+        // Their traces are finished, so they get no further span.
+        messages.retain(|message| !is_processed(message));
         if messages.is_empty() {
             return None;
         }
         let spans = self.start_spans(&messages, previous);
         METRICS.batch_size.record(messages.len() as u64, &[]);
-        Some(Arc::new(MessageBatch::new(messages, &self.topics, spans)))
+        Some(Arc::new(MessageBatch::new(messages, &checkpoints, spans)))
     }
 
     fn start_spans(&self, messages: &[Message], previous: Option<PreviousAttempts>) -> BatchSpans {
@@ -201,73 +182,6 @@ impl BatchBuilder {
         self.fetcher.store_offsets(batch.offset_ranges());
         self.fetcher.lag().processed(&batch.messages);
         batch.record_skipped();
-    }
-}
-
-/// The inbox offsets known to this consumer, by partition.
-struct InboxOffsets {
-    inbox: PgPool,
-    topics: TopicNames,
-    next_offsets: HashMap<(Topic, i32), i64>,
-}
-
-impl InboxOffsets {
-    fn new(inbox: PgPool, topics: TopicNames) -> Self {
-        Self { inbox, topics, next_offsets: HashMap::new() }
-    }
-
-    /// Loads the offsets of partitions seen for the first time.
-    async fn load(&mut self, messages: &[Message], fetcher: &Arc<Fetcher>) -> Result<(), HandleError> {
-        let mut last = None;
-        for message in messages {
-            let partition = (message.topic, message.partition);
-            if last != Some(partition) && !self.next_offsets.contains_key(&partition) {
-                self.load_partition(partition, fetcher).await?;
-            }
-            last = Some(partition);
-        }
-        Ok(())
-    }
-
-    /// Reconciles and loads the offset of one partition.
-    async fn load_partition(
-        &mut self,
-        (topic, partition): (Topic, i32),
-        fetcher: &Arc<Fetcher>,
-    ) -> Result<(), HandleError> {
-        let name = self.topics.name(topic);
-        // Without an answer from the broker there is nothing to reconcile with. `inbox::advance` still rejects stale
-        // offsets.
-        if let Some((low, end)) = fetcher.watermarks(&name, partition).await {
-            inbox::reconcile(&self.inbox, &name, partition, low, end).await?;
-        } else {
-            inbox::reconcile(&self.inbox, &name, partition, 0, i64::MAX).await?;
-        }
-        for (stored, partition, next) in inbox::offsets(&self.inbox, std::slice::from_ref(&name)).await? {
-            if stored == name {
-                self.next_offsets.insert((topic, partition), next);
-            }
-        }
-        Ok(())
-    }
-
-    /// Removes and returns the messages that are already processed.
-    fn remove_processed(&self, messages: &mut Vec<Message>) -> Vec<Message> {
-        let is_processed = |message: &mut Message| {
-            self.next_offsets.get(&(message.topic, message.partition)).is_some_and(|next| message.offset < *next)
-        };
-        messages.extract_if(.., is_processed).collect()
-    }
-
-    /// Moves the offsets past a committed batch.
-    fn advance(&mut self, ranges: &[inbox::OffsetRange]) {
-        for range in ranges {
-            self.next_offsets.insert((range.topic, range.partition), range.end);
-        }
-    }
-
-    /// Discards all offsets after another consumer has moved them.
-    fn clear(&mut self) {
-        self.next_offsets.clear();
+        METRICS.consumed(&batch.messages, &self.group);
     }
 }

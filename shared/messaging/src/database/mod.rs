@@ -11,7 +11,10 @@ mod snapshot;
 use std::{
     fmt,
     str::FromStr,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicI64, Ordering},
+    },
     time::{Duration, Instant},
 };
 
@@ -19,20 +22,17 @@ use coordination::{
     Name,
     settings::{DefineError, Definitions, Flag, Setting},
 };
-use opentelemetry::{
-    KeyValue,
-    metrics::{Gauge, UpDownCounter},
-};
+use opentelemetry::{KeyValue, metrics::UpDownCounter};
 use sqlx::{
-    Connection, PgPool, Postgres, SqlStr,
+    Connection, PgConnection, PgPool, Postgres, SqlStr,
     migrate::{MigrateError, Migration, MigrationType, Migrator},
     pool::PoolConnection,
     postgres::{PgConnectOptions, PgPoolOptions},
 };
-use telemetry::{context::TraceContext, metrics::DurationHistogram};
+use telemetry::{context::TraceContext, metrics::DurationSeries};
 
 pub use self::router::ReplicaRouter;
-use crate::metric_definitions::METRICS;
+use crate::metric_definitions::{METRICS, pool_name};
 
 /// Planner settings. They leave index scans, and nested loops that probe an index for each row of a batch. JIT
 /// compilation costs more than these statements take. Custom plans would be no different from generic ones: at low
@@ -46,6 +46,18 @@ const PLANNER_SETTINGS: [(&str, &str); 7] = [
     ("jit", "off"),
     ("plan_cache_mode", "force_generic_plan"),
 ];
+
+/// Make the server end the sessions of a paused process or a lost machine, which releases their locks. By default it
+/// waits forever for the former and two hours for the latter.
+const SESSION_TIMEOUTS: [(&str, &str); 5] = [
+    ("idle_in_transaction_session_timeout", "10s"),
+    ("tcp_keepalives_idle", "5"),
+    ("tcp_keepalives_interval", "2"),
+    ("tcp_keepalives_count", "3"),
+    ("tcp_user_timeout", "10s"),
+];
+/// Time limit for statements of background tasks.
+const STATEMENT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Connections that were idle for longer are pinged before use.
 const MAX_UNCHECKED_IDLE: Duration = Duration::from_secs(1);
@@ -78,7 +90,7 @@ impl DatabaseUrl {
     /// Returns connection options with the service's name and planner settings. PostgreSQL lists the connections under
     /// that name.
     pub fn connect_options(&self, service: &str) -> PgConnectOptions {
-        self.0.clone().application_name(service).options(PLANNER_SETTINGS)
+        self.0.clone().application_name(service).options(PLANNER_SETTINGS).options(SESSION_TIMEOUTS)
     }
 }
 
@@ -119,11 +131,19 @@ pub async fn acquire(pool: &PgPool, trace: Option<TraceContext>) -> Result<PoolC
     let acquired = pool.acquire().await;
     drop(pending);
     METRICS.pool.wait.record(started_at.elapsed(), trace);
-    let (all, idle) = (u64::from(pool.size()), pool.num_idle() as u64);
-    for (state, count) in [("used", all.saturating_sub(idle)), ("idle", idle)] {
-        METRICS.pool.count.record(count, &[KeyValue::new("db.client.connection.state", state)]);
+    let (all, idle) = (i64::from(pool.size()), pool.num_idle() as i64);
+    for ((state, count), reported) in
+        [("used", (all - idle).max(0)), ("idle", idle)].into_iter().zip(&METRICS.pool.reported)
+    {
+        let change = count - reported.swap(count, Ordering::Relaxed);
+        METRICS.pool.count.add(change, &[pool_name(), KeyValue::new("db.client.connection.state", state)]);
     }
     acquired
+}
+
+/// Limits the time of a database call, which would never return if the server's machine disappeared.
+pub(crate) async fn with_timeout<T>(call: impl Future<Output = Result<T, sqlx::Error>>) -> Result<T, sqlx::Error> {
+    tokio::time::timeout(STATEMENT_TIMEOUT, call).await.map_err(std::io::Error::from)?
 }
 
 /// Runs the outbox, inbox and service migrations. Safe to run concurrently.
@@ -134,18 +154,22 @@ pub async fn acquire(pool: &PgPool, trace: Option<TraceContext>) -> Result<PoolC
 /// # Errors
 /// Returns an error if the database fails or a migration fails.
 pub async fn migrate(pool: &PgPool, migrations: &[(&'static str, &'static str)]) -> Result<(), MigrationError> {
-    migrate_messaging(pool).await.map_err(Error::from)?;
+    // Not returned to the pool, because it keeps its lock timeout, and after an error the migrator's lock.
+    let mut connection = pool.acquire().await.map_err(Error::from)?.detach();
+    migrate_messaging(&mut connection).await.map_err(Error::from)?;
     let migrations = migrations.iter().zip(1..).map(|(&(name, sql), version)| {
         Migration::new(version, name.into(), MigrationType::Simple, SqlStr::from_static(sql), false)
     });
-    Migrator::with_migrations(migrations.collect()).run(pool).await?;
-    Ok(())
+    Migrator::with_migrations(migrations.collect()).run(&mut connection).await?;
+    Ok(connection.close().await.map_err(Error::from)?)
 }
 
 /// Creates the outbox and inbox tables under an advisory lock. If two instances create the same table at once,
 /// PostgreSQL reports an error to one of them.
-async fn migrate_messaging(pool: &PgPool) -> Result<(), sqlx::Error> {
-    let mut transaction = pool.begin().await?;
+async fn migrate_messaging(connection: &mut PgConnection) -> Result<(), sqlx::Error> {
+    // While a migration waits for a table, all other statements on that table wait behind it.
+    sqlx::query("SET lock_timeout = '1s'").execute(&mut *connection).await?;
+    let mut transaction = connection.begin().await?;
     sqlx::query("SELECT pg_advisory_xact_lock($1)").bind(MIGRATION_LOCK).execute(&mut *transaction).await?;
     sqlx::raw_sql(crate::SCHEMA).execute(&mut *transaction).await?;
     transaction.commit().await
@@ -184,9 +208,10 @@ impl From<sqlx::Error> for Error {
 
 /// Returns whether an error with this SQLSTATE can be retried (PostgreSQL manual, appendix A): lost connections (class
 /// 08), serialization failures and deadlocks (40), insufficient resources (53), operator intervention such as a
-/// shutdown (57), system errors (58), and writes to a server that is still a replica (25006).
+/// shutdown (57), system errors (58), writes to a server that is still a replica (25006), and timeouts of idle
+/// transactions (25P03) and locks (55P03).
 fn is_transient_sqlstate(code: &str) -> bool {
-    matches!(code.get(..2), Some("08" | "40" | "53" | "57" | "58")) || code == "25006"
+    matches!(code.get(..2), Some("08" | "40" | "53" | "57" | "58")) || matches!(code, "25006" | "25P03" | "55P03")
 }
 
 /// An error that prevented the schema from being migrated.
@@ -205,6 +230,10 @@ impl MigrationError {
     pub fn is_transient(&self) -> bool {
         match self {
             Self::Database(error) => error.is_transient(),
+            Self::Migration(MigrateError::Execute(error) | MigrateError::ExecuteMigration(error, _)) => error
+                .as_database_error()
+                .and_then(|error| error.code())
+                .is_some_and(|code| is_transient_sqlstate(&code)),
             Self::Migration(_) => false,
         }
     }
@@ -217,9 +246,11 @@ pub struct InvalidUrl;
 
 /// Metrics of the connection pool: <https://opentelemetry.io/docs/specs/semconv/database/database-metrics/>.
 pub(crate) struct PoolMetrics {
-    pub(crate) count: Gauge<u64>,
+    pub(crate) count: UpDownCounter<i64>,
+    /// The numbers of used and idle connections in `count`.
+    pub(crate) reported: [AtomicI64; 2],
     pub(crate) pending: UpDownCounter<i64>,
-    pub(crate) wait: DurationHistogram,
+    pub(crate) wait: DurationSeries,
 }
 
 /// A caller waiting for a connection, counted until dropped.
@@ -227,14 +258,14 @@ struct PendingAcquire;
 
 impl PendingAcquire {
     fn start() -> Self {
-        METRICS.pool.pending.add(1, &[]);
+        METRICS.pool.pending.add(1, &[pool_name()]);
         Self
     }
 }
 
 impl Drop for PendingAcquire {
     fn drop(&mut self) {
-        METRICS.pool.pending.add(-1, &[]);
+        METRICS.pool.pending.add(-1, &[pool_name()]);
     }
 }
 

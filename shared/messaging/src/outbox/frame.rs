@@ -3,7 +3,7 @@
 //! ```text
 //! frame   = version:u8 message*
 //! message = kind:u8 topic:u8 key:text (event | dead letter) payload:bytes
-//! event   = id:16 type:text source:text time:i64 traceparent:text [baggage:text, in kind 2 only]
+//! event   = id:16 type:text source:text time:i64 traceparent:text [baggage:text, from kind 2] [tracestate:text, in 3]
 //! letter  = count:u8 (name:text value:bytes)*
 //! text    = length:u16 UTF-8          bytes = length:u32 octets          numbers are big-endian
 //! ```
@@ -11,15 +11,27 @@
 use std::borrow::Cow;
 
 use contracts::{Timestamp, event::Topic};
-use telemetry::{baggage::Baggage, context::TraceContext};
+use telemetry::{
+    baggage::Baggage,
+    context::{TraceContext, TraceState},
+};
 use uuid::Uuid;
 
 const VERSION: u8 = 1;
 /// Version of frames that hold events with baggage. Programs that know only version 1 reject it.
 const VERSION_WITH_BAGGAGE: u8 = 2;
+const VERSION_WITH_TRACE_STATE: u8 = 3;
 const EVENT: u8 = 0;
 const DEAD_LETTER: u8 = 1;
 const EVENT_WITH_BAGGAGE: u8 = 2;
+const EVENT_WITH_TRACE_STATE: u8 = 3;
+
+/// Maximum number of headers that a dead letter keeps. A frame holds 255, including the added ones.
+pub(super) const MAX_ORIGINAL_HEADERS: usize = 250;
+/// Maximum size of a dead letter's key, headers and payload, below the producer's `message.max.bytes`.
+const MAX_DEAD_LETTER_BYTES: usize = 3_900_000;
+/// Maximum size of header names and values in a dead letter that was too large.
+const MAX_HEADER_BYTES: usize = 2_048;
 
 /// An error from decoding a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -43,6 +55,7 @@ pub(crate) enum OutboxMessage<'a> {
         source: Cow<'a, str>,
         time: Timestamp,
         trace: Option<TraceContext>,
+        trace_state: Option<TraceState>,
         baggage: Option<Baggage>,
         payload: Cow<'a, [u8]>,
     },
@@ -52,6 +65,21 @@ pub(crate) enum OutboxMessage<'a> {
         headers: Vec<(String, Vec<u8>)>,
         payload: Cow<'a, [u8]>,
     },
+}
+
+impl OutboxMessage<'_> {
+    /// Removes the payload and the large headers of a dead letter that Kafka would refuse, because the relay never skips a
+    /// message. The remaining headers locate the original.
+    pub(crate) fn shrink_dead_letter(&mut self) {
+        let Self::DeadLetter { key, headers, payload, .. } = self else { return };
+        let size =
+            key.len() + payload.len() + headers.iter().map(|(name, value)| name.len() + value.len()).sum::<usize>();
+        if size > MAX_DEAD_LETTER_BYTES {
+            headers.retain(|(name, value)| name.len().max(value.len()) <= MAX_HEADER_BYTES);
+            headers.push(("plumbline-omitted-bytes".to_owned(), payload.len().to_string().into_bytes()));
+            *payload = Cow::Borrowed(&[]);
+        }
+    }
 }
 
 /// An outbox frame: the encoded messages of one bucket.
@@ -71,8 +99,13 @@ impl Frame {
     pub(crate) fn push(&mut self, message: &OutboxMessage<'_>) {
         self.messages += 1;
         match message {
-            OutboxMessage::Event { topic, key, id, event_type, source, time, trace, baggage, payload } => {
-                let kind = if baggage.is_some() { EVENT_WITH_BAGGAGE } else { EVENT };
+            OutboxMessage::Event { topic, key, id, event_type, source, time, trace, trace_state, baggage, payload } => {
+                let (kind, version) = match (trace_state, baggage) {
+                    (Some(_), _) => (EVENT_WITH_TRACE_STATE, VERSION_WITH_TRACE_STATE),
+                    (None, Some(_)) => (EVENT_WITH_BAGGAGE, VERSION_WITH_BAGGAGE),
+                    (None, None) => (EVENT, VERSION),
+                };
+                self.bytes[0] = self.bytes[0].max(version);
                 self.bytes.extend([kind, topic_index(*topic)]);
                 self.text(key);
                 self.bytes.extend(id.as_bytes());
@@ -83,9 +116,11 @@ impl Frame {
                     Some(trace) => self.text(&trace.to_string()),
                     None => self.text(""),
                 }
-                if let Some(baggage) = baggage {
-                    self.bytes[0] = VERSION_WITH_BAGGAGE;
-                    self.text(baggage.as_str());
+                if kind != EVENT {
+                    self.text(baggage.as_ref().map_or("", Baggage::as_str));
+                }
+                if let Some(state) = trace_state {
+                    self.text(state.as_str());
                 }
                 self.octets(payload);
             }
@@ -134,7 +169,7 @@ impl Frame {
     pub(crate) fn decode(bytes: &[u8]) -> Result<Vec<OutboxMessage<'_>>, FrameDecodeError> {
         let mut reader = FrameReader { bytes, at: 0 };
         match reader.byte()? {
-            VERSION | VERSION_WITH_BAGGAGE => {}
+            VERSION..=VERSION_WITH_TRACE_STATE => {}
             other => return Err(FrameDecodeError::Version(other)),
         }
         let mut messages = Vec::new();
@@ -157,7 +192,7 @@ impl<'a> FrameReader<'a> {
         let topic = Topic::ALL.into_iter().find(|topic| topic_index(*topic) == index).ok_or(self.corrupt())?;
         let key = self.text()?.into();
         match kind {
-            EVENT | EVENT_WITH_BAGGAGE => Ok(OutboxMessage::Event {
+            EVENT | EVENT_WITH_BAGGAGE | EVENT_WITH_TRACE_STATE => Ok(OutboxMessage::Event {
                 topic,
                 key,
                 id: Uuid::from_bytes(self.array()?),
@@ -166,7 +201,11 @@ impl<'a> FrameReader<'a> {
                 time: Timestamp::from_unix_micros(i64::from_be_bytes(self.array()?)).ok_or(self.corrupt())?,
                 trace: self.text()?.parse().ok(),
                 baggage: match kind {
-                    EVENT_WITH_BAGGAGE => Baggage::parse([self.text()?.as_bytes()]),
+                    EVENT_WITH_BAGGAGE | EVENT_WITH_TRACE_STATE => Baggage::parse([self.text()?.as_bytes()]),
+                    _ => None,
+                },
+                trace_state: match kind {
+                    EVENT_WITH_TRACE_STATE => TraceState::parse([self.text()?.as_bytes()]),
                     _ => None,
                 },
                 payload: self.octets()?.into(),
@@ -241,8 +280,9 @@ mod tests {
             0i64..4_000_000_000_000_000,
             payload.clone(),
             "(a=[a-z]{0,9})?",
+            "(v=[a-z]{1,9})?",
         )
-            .prop_map(|(topic, key, id, event_type, time, payload, baggage)| OutboxMessage::Event {
+            .prop_map(|(topic, key, id, event_type, time, payload, baggage, state)| OutboxMessage::Event {
                 topic,
                 key: key.into(),
                 id: Uuid::from_bytes(id),
@@ -250,6 +290,7 @@ mod tests {
                 source: "/plumbline/test".into(),
                 time: Timestamp::from_unix_micros(time).unwrap(),
                 trace: None,
+                trace_state: TraceState::parse([state.as_bytes()]),
                 baggage: Baggage::parse([baggage.as_bytes()]),
                 payload: payload.into(),
             });

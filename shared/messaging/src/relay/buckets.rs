@@ -7,7 +7,7 @@ use sqlx::{Connection, PgConnection, postgres::PgConnectOptions};
 use tokio::{sync::watch, task::JoinHandle, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-use crate::{BUCKETS, metric_definitions::METRICS};
+use crate::{BUCKETS, database::with_timeout, metric_definitions::METRICS};
 
 /// Interval between polls of the bucket locks.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -16,6 +16,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const BUCKET_LOCK: i32 = 0x504C_0001;
 const RELAY_LOCK: i32 = 0x504C_0002;
 
+/// Makes the server release the buckets of a paused process. PostgreSQL has the setting since version 14.
+const SET_IDLE_TIMEOUT: &str =
+    "SELECT set_config(name, '5s', false) FROM pg_settings WHERE name = 'idle_session_timeout'";
 const REGISTER: &str = "SELECT pg_advisory_lock($1, pg_backend_pid())";
 const TRY_LOCK: &str = "SELECT pg_try_advisory_lock($1, $2)";
 const UNLOCK: &str = "SELECT pg_advisory_unlock($1, $2)";
@@ -51,11 +54,13 @@ async fn compete(
     sender: &watch::Sender<Buckets>,
     stopped: &CancellationToken,
 ) -> Result<(), sqlx::Error> {
-    let mut connection = PgConnection::connect_with(database).await?;
-    sqlx::query(REGISTER).bind(RELAY_LOCK).execute(&mut connection).await?;
+    let mut connection = with_timeout(PgConnection::connect_with(database)).await?;
+    with_timeout(sqlx::query(SET_IDLE_TIMEOUT).execute(&mut connection)).await?;
+    with_timeout(sqlx::query(REGISTER).bind(RELAY_LOCK).execute(&mut connection)).await?;
     let mut owned = Buckets::new();
     while !stopped.is_cancelled() {
-        let relays: i64 = sqlx::query_scalar(COUNT_RELAYS).bind(RELAY_LOCK).fetch_one(&mut connection).await?;
+        let relays: i64 =
+            with_timeout(sqlx::query_scalar(COUNT_RELAYS).bind(RELAY_LOCK).fetch_one(&mut connection)).await?;
         // Rounded up, so that every bucket has an owner.
         let share = usize::from(BUCKETS).div_ceil(relays.max(1) as usize);
         while owned.len() > share
@@ -64,7 +69,8 @@ async fn compete(
             // Stop relaying the bucket before releasing its lock. Messages already sent can still arrive, and the new
             // owner may send them again, which is harmless.
             publish(sender, owned.clone());
-            sqlx::query(UNLOCK).bind(BUCKET_LOCK).bind(i32::from(bucket)).execute(&mut connection).await?;
+            with_timeout(sqlx::query(UNLOCK).bind(BUCKET_LOCK).bind(i32::from(bucket)).execute(&mut connection))
+                .await?;
         }
         for bucket in 0..BUCKETS {
             if owned.len() < share && !owned.contains(&bucket) && try_lock(&mut connection, bucket).await? {
@@ -78,7 +84,7 @@ async fn compete(
 }
 
 async fn try_lock(connection: &mut PgConnection, bucket: u16) -> Result<bool, sqlx::Error> {
-    sqlx::query_scalar(TRY_LOCK).bind(BUCKET_LOCK).bind(i32::from(bucket)).fetch_one(connection).await
+    with_timeout(sqlx::query_scalar(TRY_LOCK).bind(BUCKET_LOCK).bind(i32::from(bucket)).fetch_one(connection)).await
 }
 
 fn publish(sender: &watch::Sender<Buckets>, owned: Buckets) {

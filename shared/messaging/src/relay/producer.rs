@@ -5,7 +5,7 @@ use std::{
         Arc,
         atomic::{AtomicBool, AtomicU32, Ordering},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use contracts::event::Topic;
@@ -17,7 +17,7 @@ use rdkafka::{
 };
 use telemetry::{
     baggage::BAGGAGE,
-    context::{TRACEPARENT, TraceContext},
+    context::{TRACEPARENT, TRACESTATE, TraceContext},
     logs::with_trace,
     names,
     spans::Span,
@@ -25,7 +25,7 @@ use telemetry::{
 use tokio::sync::mpsc;
 
 use super::Config;
-use crate::{TopicNames, outbox::OutboxMessage, trace};
+use crate::{TopicNames, metric_definitions::METRICS, outbox::OutboxMessage, trace};
 
 /// The delivery result of a frame.
 #[derive(Debug)]
@@ -40,6 +40,7 @@ pub(super) struct FrameInFlight {
     id: i64,
     unacknowledged: AtomicU32,
     failed: AtomicBool,
+    sent_at: Instant,
 }
 
 /// A message waiting for its delivery acknowledgement, with its span if it is sampled.
@@ -81,6 +82,7 @@ impl ProducerContext for DeliveryContext {
 impl FrameInFlight {
     fn finish(&self, messages: u32, delivered: &mpsc::UnboundedSender<FrameDelivery>) {
         if self.unacknowledged.fetch_sub(messages, Ordering::AcqRel) == messages {
+            METRICS.send_duration.record(self.sent_at.elapsed(), None);
             // The receiver is gone if the session that sent the frame has ended.
             let _ = delivered.send(FrameDelivery { id: self.id, failed: self.failed.load(Ordering::Acquire) });
         }
@@ -131,6 +133,7 @@ impl Producer {
             id,
             unacknowledged: AtomicU32::new(unacknowledged),
             failed: AtomicBool::new(false),
+            sent_at: Instant::now(),
         });
         if messages.is_empty() {
             let _ = self.inner.context().delivered.send(FrameDelivery { id, failed: false });
@@ -167,7 +170,7 @@ impl Producer {
         dwell: Duration,
     ) -> BaseRecord<'a, str, [u8], Box<MessageInFlight>> {
         match message {
-            OutboxMessage::Event { topic, key, id, event_type, source, time, trace, baggage, payload } => {
+            OutboxMessage::Event { topic, key, id, event_type, source, time, trace, trace_state, baggage, payload } => {
                 let id = id.to_string();
                 let time = time.to_string();
                 let mut headers = OwnedHeaders::new_with_capacity(8);
@@ -184,10 +187,15 @@ impl Producer {
                 if let Some(baggage) = baggage {
                     headers = headers.insert(Header { key: BAGGAGE, value: Some(baggage.as_str()) });
                 }
+                if let Some(state) = trace_state {
+                    headers = headers.insert(Header { key: TRACESTATE, value: Some(state.as_str()) });
+                }
                 let (_, name, _) = self.topic(*topic);
                 let (headers, span) = match trace {
                     Some(trace) => {
-                        inject_trace_context(trace::start_send_span(*topic, key, *trace, dwell), *trace, headers)
+                        let mut span = trace::start_send_span(*topic, name, key, *trace, dwell);
+                        span.set_trace_state(trace_state.as_ref());
+                        inject_trace_context(span, *trace, headers)
                     }
                     None => (headers, None),
                 };
@@ -197,6 +205,7 @@ impl Producer {
                     .headers(headers)
             }
             OutboxMessage::DeadLetter { topic, key, headers, payload } => {
+                let (_, _, dead_letters) = self.topic(*topic);
                 let of_trace = headers.iter().find(|(name, _)| name == TRACEPARENT);
                 let trace = of_trace.and_then(|(_, value)| TraceContext::from_header(value).ok());
                 // The trace context of the producer span replaces the original one.
@@ -205,12 +214,14 @@ impl Producer {
                     kept.insert(Header { key: name, value: Some(value) })
                 });
                 let (kept, span) = match trace {
-                    Some(trace) => {
-                        inject_trace_context(trace::start_dead_letter_span(*topic, key, trace, dwell), trace, kept)
-                    }
+                    Some(trace) => inject_trace_context(
+                        trace::start_dead_letter_span(*topic, dead_letters, key, trace, dwell),
+                        trace,
+                        kept,
+                    ),
                     None => (kept, None),
                 };
-                let (_, _, dead_letters) = self.topic(*topic);
+
                 BaseRecord::with_opaque_to(dead_letters, Box::new(MessageInFlight { frame, span }))
                     .key(&**key)
                     .payload(&**payload)

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::{
     crash,
+    database::with_timeout,
     metric_definitions::METRICS,
     outbox::{Frame, FrameDecodeError, OutboxMessage},
     trace,
@@ -134,14 +135,17 @@ impl RelaySession<'_> {
     /// Reads the next frames and passes them to the producer. Returns their number.
     async fn send_frames(&mut self, buckets: &[i16], max_frames: usize) -> Result<usize, SessionError> {
         let in_flight: Vec<i64> = self.in_flight.keys().copied().collect();
-        let rows: Vec<(i64, time::OffsetDateTime, Vec<u8>)> = sqlx::query_as(SELECT_FRAMES)
-            .bind(buckets)
-            .bind(in_flight)
-            .bind(max_frames as i64)
-            .fetch_all(&mut self.reader)
-            .await?;
+        let rows: Vec<(i64, time::OffsetDateTime, Vec<u8>)> = with_timeout(
+            sqlx::query_as(SELECT_FRAMES)
+                .bind(buckets)
+                .bind(in_flight)
+                .bind(max_frames as i64)
+                .fetch_all(&mut self.reader),
+        )
+        .await?;
         for (id, written_at, bytes) in &rows {
-            let messages = Frame::decode(bytes).map_err(|source| SessionError::Frame { id: *id, source })?;
+            let mut messages = Frame::decode(bytes).map_err(|source| SessionError::Frame { id: *id, source })?;
+            messages.iter_mut().for_each(OutboxMessage::shrink_dead_letter);
             let dwell = trace::duration(Timestamp::now().micros_since(Timestamp::from(*written_at)));
             METRICS.outbox_dwell.record(dwell, sampled_trace(&messages));
             crash::point("relay.before-send");
@@ -150,7 +154,7 @@ impl RelaySession<'_> {
             self.messages += count;
             METRICS.relay_in_flight.add(count, &[]);
             self.producer.send(*id, &messages, dwell).await?;
-            count_sent(&messages);
+            count_sent(&messages, &self.config.topics);
         }
         Ok(rows.len())
     }
@@ -216,13 +220,13 @@ fn sampled_trace(messages: &[OutboxMessage<'_>]) -> Option<TraceContext> {
     })
 }
 
-fn count_sent(messages: &[OutboxMessage<'_>]) {
+fn count_sent(messages: &[OutboxMessage<'_>], topics: &crate::TopicNames) {
     for topic in Topic::ALL {
         let of_topic =
             |message: &&OutboxMessage<'_>| matches!(message, OutboxMessage::Event { topic: t, .. } if *t == topic);
         let count = messages.iter().filter(of_topic).count() as u64;
         if count > 0 {
-            METRICS.sent(topic, count);
+            METRICS.sent(topics.name(topic), count);
         }
     }
 }
@@ -240,7 +244,7 @@ async fn delete_acknowledged(
         }
         crash::point("relay.acknowledged");
         let ids: Vec<i64> = batch.drain(..).map(|frame| frame.id).collect();
-        sqlx::query(DELETE_FRAMES).bind(&ids).execute(&mut connection).await?;
+        with_timeout(sqlx::query(DELETE_FRAMES).bind(&ids).execute(&mut connection)).await?;
         if deleted.send(ids).is_err() {
             break;
         }
@@ -253,7 +257,7 @@ async fn delete_acknowledged(
 async fn connect(database: &PgConnectOptions, additional: &[(&str, &str)]) -> Result<PgConnection, sqlx::Error> {
     let without_scans = [("enable_seqscan", "off"), ("enable_bitmapscan", "off")];
     let options = database.clone().options(without_scans.iter().chain(additional).copied());
-    PgConnection::connect_with(&options).await
+    with_timeout(PgConnection::connect_with(&options)).await
 }
 
 #[cfg(test)]

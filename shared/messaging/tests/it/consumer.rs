@@ -32,7 +32,7 @@ use sqlx::PgPool;
 use crate::env::{TestEnv, header, number, wait_until};
 
 /// Records the number of each processed event.
-struct EventLog {
+pub(crate) struct EventLog {
     pool: PgPool,
     failures: AtomicU32,
     found_invalid: AtomicBool,
@@ -83,7 +83,7 @@ fn decode(message: &BatchMessage) -> Result<Option<OrderCancelled>, InvalidMessa
     message.skip_unknown_type().map(|()| None)
 }
 
-async fn log(env: &TestEnv, failures: u32) -> Arc<EventLog> {
+pub(crate) async fn log(env: &TestEnv, failures: u32) -> Arc<EventLog> {
     // Transactions on the same partition are serialized, so `seq` gives the processing order within an order.
     let table = "CREATE TABLE IF NOT EXISTS notes (order_id uuid, n bigint, seq bigint GENERATED ALWAYS AS IDENTITY)";
     sqlx::query(table).execute(&env.pool).await.unwrap();
@@ -94,13 +94,13 @@ async fn log(env: &TestEnv, failures: u32) -> Arc<EventLog> {
     })
 }
 
-fn start(env: &TestEnv, log: &Arc<EventLog>) -> consumer::Handle {
+pub(crate) fn start(env: &TestEnv, log: &Arc<EventLog>) -> consumer::Handle {
     let mut config = consumer::Config::new(&env.bootstrap, env.topics.clone(), "notes", vec![Topic::Orders]);
     config.batching.max_messages = Setting::fixed(50);
     consumer::start(config, env.pool.clone(), LogHandler(log.clone())).unwrap()
 }
 
-async fn processed(env: &TestEnv) -> Vec<(uuid::Uuid, i64)> {
+pub(crate) async fn processed(env: &TestEnv) -> Vec<(uuid::Uuid, i64)> {
     sqlx::query_as("SELECT order_id, n FROM notes ORDER BY seq").fetch_all(&env.pool).await.unwrap()
 }
 
@@ -236,7 +236,7 @@ async fn an_offset_beyond_the_end_of_the_partition_is_reset() {
 }
 
 fn range(start: i64, end: i64) -> OffsetRange {
-    OffsetRange { topic_name: "orders.v1".to_owned(), topic: Topic::Orders, partition: 0, start, end }
+    OffsetRange { topic_name: "orders.v1".to_owned(), topic: Topic::Orders, partition: 0, start, end, max_timestamp: 0 }
 }
 
 async fn set_offset(pool: &PgPool, next: i64) {
@@ -268,11 +268,11 @@ async fn a_rollback_leaves_the_offset_unchanged() {
     inbox::advance(&mut env.pool.acquire().await.unwrap(), &[range(10, 15)]).await.unwrap();
     let retried = inbox::advance(&mut env.pool.acquire().await.unwrap(), &[range(14, 16)]).await;
     assert!(matches!(retried, Err(AdvanceError::Superseded)));
-    // Compaction and transaction markers leave gaps between offsets.
-    inbox::advance(&mut env.pool.acquire().await.unwrap(), &[range(18, 19)]).await.unwrap();
+    let ahead = inbox::advance(&mut env.pool.acquire().await.unwrap(), &[range(18, 19)]).await;
+    assert!(matches!(ahead, Err(AdvanceError::Superseded)), "a restored database must not skip messages");
 }
 
-fn start_reader(env: &TestEnv, start: StartOffset) -> (topic_reader::Handle, Arc<Mutex<Vec<i64>>>) {
+pub(crate) fn start_reader(env: &TestEnv, start: StartOffset) -> (topic_reader::Handle, Arc<Mutex<Vec<i64>>>) {
     let numbers = Arc::new(Mutex::new(Vec::new()));
     let received = numbers.clone();
     let (bootstrap, topics) = (env.bootstrap.clone(), env.topics.clone());

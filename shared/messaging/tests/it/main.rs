@@ -4,5 +4,6 @@
 
 mod consumer;
 mod env;
+mod recovery;
 mod relay;
 mod router;

@@ -7,7 +7,7 @@ use messaging::{BUCKETS, outbox};
 use rdkafka::Message as _;
 use telemetry::{
     baggage::Baggage,
-    context::{PropagatedContext, TraceContext},
+    context::{PropagatedContext, TraceContext, TraceState},
 };
 use testkit::sql::owned_buckets;
 
@@ -22,7 +22,11 @@ async fn an_event_arrives_as_a_cloud_event_with_its_key_and_trace() {
     batch.push(
         order.bucket(BUCKETS),
         &confirmed(order),
-        PropagatedContext { trace: Some(trace), baggage: Baggage::parse([&b"scenario=1;p"[..]]) },
+        PropagatedContext {
+            trace: Some(trace),
+            trace_state: TraceState::parse([&b"ot=th:8"[..]]),
+            baggage: Baggage::parse([&b"scenario=1;p"[..]]),
+        },
     );
     batch.write(&mut env.pool.acquire().await.unwrap()).await.unwrap();
     let relay = env.relay();
@@ -39,6 +43,7 @@ async fn an_event_arrives_as_a_cloud_event_with_its_key_and_trace() {
     assert_eq!(header(message, "content-type").as_deref(), Some("application/json"));
     assert_eq!(header(message, "traceparent").as_deref(), Some(&*trace.to_string()));
     assert_eq!(header(message, "baggage").as_deref(), Some("scenario=1;p"));
+    assert_eq!(header(message, "tracestate").as_deref(), Some("ot=th:8"));
     assert!(header(message, "ce_id").is_some() && header(message, "ce_time").is_some());
 }
 

@@ -61,6 +61,7 @@ impl TestServer {
         let config = HttpConfig {
             listen: SocketAddr::from(([127, 0, 0, 1], 0)),
             workers: 1,
+            allowed_origins: vec!["http://localhost:3000".to_owned()],
             drain,
             operator_token: token.map(Secret::new),
         };

@@ -29,8 +29,8 @@ async fn run(command: &mut Command) -> (i32, String, String) {
     (status.code().unwrap(), String::from_utf8(stdout).unwrap(), String::from_utf8(stderr).unwrap())
 }
 
-async fn start() -> (Child, String) {
-    let mut child = hello().env("PLUMBLINE_LISTEN", "127.0.0.1:0").stdout(Stdio::piped()).spawn().unwrap();
+async fn start(command: &mut Command) -> (Child, String) {
+    let mut child = command.env("PLUMBLINE_LISTEN", "127.0.0.1:0").stdout(Stdio::piped()).spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
     let line = timeout(TIMEOUT, lines.next_line()).await.unwrap().unwrap().expect("the service prints its address");
     (child, line.strip_prefix("http://").unwrap().to_owned())
@@ -75,7 +75,7 @@ async fn a_port_in_use_is_reported_with_its_variable() {
 #[tokio::test]
 async fn signals_shut_the_service_down_gracefully() {
     for signal in ["-TERM", "-INT"] {
-        let (mut child, address) = start().await;
+        let (mut child, address) = start(&mut hello()).await;
         let response = Request::new("GET", "/hello/you").send(address.parse().unwrap()).await;
         assert_eq!((response.status, response.text()), (200, "Hello, you"));
         let pid = child.id().unwrap().to_string();
@@ -84,4 +84,26 @@ async fn signals_shut_the_service_down_gracefully() {
         let status = timeout(TIMEOUT, child.wait()).await.unwrap().unwrap();
         assert_eq!(status.code(), Some(0), "{signal}");
     }
+}
+
+#[tokio::test]
+async fn the_environment_names_the_service_and_unknown_values_do_not_stop_it() {
+    let variables = [
+        ("OTEL_SERVICE_NAME", "Staging"),
+        ("OTEL_RESOURCE_ATTRIBUTES", "service.namespace=a%2Cb,service.name=other"),
+        ("OTEL_TRACES_EXPORTER", "console"),
+    ];
+    let (_child, address) = start(hello().envs(variables).stderr(Stdio::null())).await;
+    let metrics = Request::new("GET", "/metrics").send(address.parse().unwrap()).await;
+    assert!(metrics.text().contains(r#"service_name="Staging",service_namespace="a,b""#), "{}", metrics.text());
+}
+
+#[tokio::test]
+async fn a_low_soft_limit_of_open_files_is_raised() {
+    let mut limited = Command::new("sh");
+    limited.args(["-c", "ulimit -Sn 64 && exec \"$0\""]).arg(hello().as_std().get_program()).kill_on_drop(true);
+    let (child, _) = start(&mut limited).await;
+    let limits = std::fs::read_to_string(format!("/proc/{}/limits", child.id().unwrap())).unwrap();
+    let soft = limits.split("Max open files").nth(1).unwrap().split_whitespace().next().unwrap();
+    assert!(soft.parse::<u64>().unwrap() >= 1_024, "{limits}");
 }

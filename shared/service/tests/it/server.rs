@@ -144,3 +144,58 @@ async fn unfinished_requests_are_aborted_at_the_time_limit() {
     timeout(TIMEOUT, gate.entered.notified()).await.unwrap();
     timeout(TIMEOUT, server.close()).await.expect("the server stops at the time limit");
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn head_returns_the_headers_of_get_without_the_body() {
+    let server = TestServer::open();
+    for path in ["/orders", "/readyz", "/openapi.json", "/docs/"] {
+        let (head, get) =
+            (Request::new("HEAD", path).send(server.address()).await, get(path).send(server.address()).await);
+        assert_eq!(
+            (head.status, head.header("content-length"), head.text()),
+            (200, get.header("content-length"), ""),
+            "{path}"
+        );
+    }
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_allowed_origins_pass_the_preflight_and_read_responses() {
+    let server = TestServer::open();
+    let preflight = Request::new("OPTIONS", "/orders")
+        .header("Access-Control-Request-Method", "POST")
+        .header("Access-Control-Request-Headers", "idempotency-key");
+    for (origin, allowed) in [("http://localhost:3000", true), ("http://localhost:3001", false)] {
+        for request in [preflight.clone(), get("/orders")] {
+            let response = request.header("Origin", origin).send(server.address()).await;
+            assert_eq!(response.header("access-control-allow-origin"), allowed.then_some(origin));
+        }
+    }
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_panic_is_counted_for_its_route() {
+    let server = TestServer::open();
+    get("/panic").send(server.address()).await;
+    let metrics = get("/metrics").send(server.address()).await;
+    assert!(
+        metrics
+            .text()
+            .lines()
+            .any(|line| line.contains(r#"http_route="/panic""#) && line.contains(r#"error_type="500""#))
+    );
+    server.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_long_wait_is_shortened_and_the_response_names_the_trace() {
+    let server = TestServer::open();
+    let trace = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+    let request = Request::new("POST", "/orders").header("Prefer", "wait=60").header("traceparent", trace);
+    let response = request.json(r#"{"lines": []}"#).send(server.address()).await;
+    assert_eq!((response.status, &response.json()["wait"]), (202, &30.into()));
+    assert_eq!(response.header("server-timing"), Some(&*format!("trace;desc={trace}")));
+    server.close().await;
+}

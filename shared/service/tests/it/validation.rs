@@ -42,7 +42,6 @@ fn bodies() -> Vec<Case> {
 
 fn parameters() -> Vec<Case> {
     let keyed = |key: &str| place(GOOD).header("Idempotency-Key", key);
-    let preferring = |wait: &str| place(GOOD).header("Prefer", wait);
     vec![
         ("path", get("/orders/nonsense"), 400, "id", "nonsense"),
         ("path with a slash", get("/orders/%2F"), 400, "id", "/"),
@@ -55,9 +54,6 @@ fn parameters() -> Vec<Case> {
         ("empty key", keyed(""), 400, "Idempotency-Key", "empty"),
         ("key not ASCII", keyed("schlüssel"), 400, "Idempotency-Key", "ASCII"),
         ("key twice", keyed("a").header("Idempotency-Key", "b"), 400, "Idempotency-Key", "once"),
-        ("wait too long", preferring("wait=31"), 400, "Prefer", "30"),
-        ("wait negative", preferring("wait=-1"), 400, "Prefer", "30"),
-        ("wait without a value", preferring("respond-async, wait"), 400, "Prefer", "30"),
     ]
 }
 
@@ -143,11 +139,11 @@ async fn a_large_body_is_rejected_by_its_declared_length() {
 async fn unsupported_methods_are_answered_with_the_allowed_ones() {
     let server = TestServer::open();
     for (method, path, allow) in [
-        ("DELETE", "/orders", "GET, POST"),
+        ("DELETE", "/orders", "GET, HEAD, POST"),
         ("PATCH", "/stock", "PUT"),
-        ("BREW", "/trace", "GET"),
-        ("POST", "/readyz", "GET"),
-        ("POST", "/metrics", "GET"),
+        ("BREW", "/trace", "GET, HEAD"),
+        ("POST", "/readyz", "GET, HEAD"),
+        ("POST", "/metrics", "GET, HEAD"),
     ] {
         let response = Request::new(method, path).send(server.address()).await;
         assert_eq!(response.status, 405, "{method} {path}: {}", response.text());

@@ -180,15 +180,20 @@ impl BatchExportTask {
         queue.release(chunk);
     }
 
-    /// Waits as long as the collector requested, or by exponential backoff with jitter. A shutdown ends the wait.
+    /// Waits before the next attempt. A shutdown ends the wait.
     async fn back_off(&mut self, retry_after: Option<Duration>) {
-        let backoff = MIN_BACKOFF.saturating_mul(1 << self.failures.saturating_sub(1).min(10)).min(MAX_BACKOFF);
-        let delay = retry_after.unwrap_or_else(|| backoff.mul_f64(rand::rng().random_range(0.5..=1.0)));
+        let delay = retry_delay(self.failures, retry_after);
         tokio::select! {
             () = sleep(delay) => {}
             _ = &mut self.stopped => self.stopping = true,
         }
     }
+}
+
+/// Returns an exponential backoff with jitter, or the delay that the collector requested if that is longer.
+fn retry_delay(failures: u32, retry_after: Option<Duration>) -> Duration {
+    let backoff = MIN_BACKOFF.saturating_mul(1 << failures.saturating_sub(1).min(10)).min(MAX_BACKOFF);
+    backoff.mul_f64(rand::rng().random_range(0.5..=1.0)).max(retry_after.unwrap_or_default())
 }
 
 /// Encoded metrics and their number of data points.
@@ -245,7 +250,7 @@ impl<R: Fn() -> EncodedMetrics> MetricsExportTask<R> {
         }
     }
 
-    /// Exports the current totals. A failed export is not retried, because the next one has all totals again.
+    /// Exports the current values. A failed export is not retried: the next one has all totals again, but deltas are lost.
     async fn export(&mut self) {
         let EncodedMetrics { scopes, points } = (self.encode)();
         if points == 0 {
@@ -264,11 +269,22 @@ impl<R: Fn() -> EncodedMetrics> MetricsExportTask<R> {
             }
             Err(ExportError { message, .. }) => {
                 if self.succeeded {
-                    tracing::warn!(fault = message, "metrics export failed; totals will be sent with the next export");
+                    tracing::warn!(fault = message, "metrics export failed");
                 }
                 self.succeeded = false;
                 ExportCounts::add(&self.counts.failed, points);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_collector_can_lengthen_the_backoff_but_not_shorten_it() {
+        assert!(retry_delay(20, Some(Duration::ZERO)) >= MAX_BACKOFF / 2);
+        assert_eq!(retry_delay(1, Some(MAX_BACKOFF * 2)), MAX_BACKOFF * 2);
     }
 }

@@ -53,7 +53,7 @@ pub(super) fn families(metrics: &ResourceMetrics) -> BTreeMap<String, MetricFami
         series: vec![(encode_labels(resource), SeriesValue::Number(1.0))],
     };
     families.insert("target".to_owned(), target);
-    for metric in metrics.scope_metrics().flat_map(|scope| scope.metrics()) {
+    for (scope, metric) in metrics.scope_metrics().flat_map(|all| all.metrics().map(|metric| (all.scope(), metric))) {
         let (kind, series) = match metric.data() {
             AggregatedMetrics::F64(data) => series(metric.name(), data),
             AggregatedMetrics::U64(data) => series(metric.name(), data),
@@ -64,7 +64,9 @@ pub(super) fn families(metrics: &ResourceMetrics) -> BTreeMap<String, MetricFami
         let family = families.entry(name).or_insert_with(|| MetricFamily { kind, help, unit, series: Vec::new() });
         // Two instruments with the same name and different types are a programming error. The first one is kept.
         if family.kind == kind {
-            family.series.extend(series);
+            let scope = format!("otel_scope_name=\"{}\"", escape(scope.name()));
+            let scoped = |labels: String| if labels.is_empty() { scope.clone() } else { format!("{labels},{scope}") };
+            family.series.extend(series.into_iter().map(|(labels, value)| (scoped(labels), value)));
         }
     }
     families
@@ -113,12 +115,8 @@ fn explicit<T: MetricNumber>(point: &HistogramDataPoint<T>) -> SeriesValue {
 }
 
 fn exponential<T: MetricNumber>(name: &str, point: &ExponentialHistogramDataPoint<T>) -> SeriesValue {
-    let positive = point.positive_bucket();
-    let mut merged = buckets::merge_exponential(point.scale(), positive.offset(), positive.counts());
-    // Zero and negative values are below every bound.
-    merged[0] += point.zero_count() + point.negative_bucket().counts().sum::<u64>();
     let bounds = buckets::bounds().iter().copied().chain([f64::INFINITY]);
-    let mut buckets = cumulative(bounds.zip(merged));
+    let mut buckets = cumulative(bounds.zip(buckets::counts(point)));
     debug_assert_eq!(buckets.len(), BOUNDS + 1);
     for (index, exemplar) in latest_exemplars(name, point.attributes()) {
         buckets[index].exemplar = Some(exemplar);

@@ -8,7 +8,10 @@ use opentelemetry_sdk::metrics::data::{
     ResourceMetrics,
 };
 
-use super::histogram::{Exemplar, latest_exemplars};
+use super::{
+    HistogramFormat, Temporality, buckets,
+    histogram::{Exemplar, latest_exemplars},
+};
 use crate::{
     attribute,
     export::EncodedMetrics,
@@ -17,10 +20,8 @@ use crate::{
 
 /// Field number of `ResourceMetrics.scope_metrics` and `ScopeMetrics.metrics`.
 const NESTED: u8 = 2;
-/// `AGGREGATION_TEMPORALITY_CUMULATIVE`.
-const CUMULATIVE: u64 = 2;
 
-pub(super) fn encode(metrics: &ResourceMetrics) -> EncodedMetrics {
+pub(super) fn encode(metrics: &ResourceMetrics, histograms: HistogramFormat) -> EncodedMetrics {
     let mut encoded_metrics = EncodedMetrics::default();
     for scope_metrics in metrics.scope_metrics() {
         let mut scope = Vec::new();
@@ -28,7 +29,7 @@ pub(super) fn encode(metrics: &ResourceMetrics) -> EncodedMetrics {
         scope.header(1, protobuf::len_delimited(name.len()));
         scope.string(1, name);
         for metric in scope_metrics.metrics() {
-            let (encoded, points) = self::metric(metric);
+            let (encoded, points) = self::metric(metric, histograms);
             scope.bytes(NESTED, &encoded);
             encoded_metrics.points += points;
         }
@@ -38,15 +39,15 @@ pub(super) fn encode(metrics: &ResourceMetrics) -> EncodedMetrics {
 }
 
 /// Encodes a `Metric` and returns its number of data points.
-fn metric(metric: &Metric) -> (Vec<u8>, usize) {
+fn metric(metric: &Metric, histograms: HistogramFormat) -> (Vec<u8>, usize) {
     let mut buffer = Vec::with_capacity(512);
     buffer.string(1, metric.name());
     buffer.string(2, metric.description());
     buffer.string(3, metric.unit());
     let points = match metric.data() {
-        AggregatedMetrics::F64(data) => self::data(&mut buffer, metric.name(), data),
-        AggregatedMetrics::U64(data) => self::data(&mut buffer, metric.name(), data),
-        AggregatedMetrics::I64(data) => self::data(&mut buffer, metric.name(), data),
+        AggregatedMetrics::F64(data) => self::data(&mut buffer, metric.name(), data, histograms),
+        AggregatedMetrics::U64(data) => self::data(&mut buffer, metric.name(), data, histograms),
+        AggregatedMetrics::I64(data) => self::data(&mut buffer, metric.name(), data, histograms),
     };
     (buffer, points)
 }
@@ -59,7 +60,7 @@ mod field {
     pub(super) const EXPONENTIAL_HISTOGRAM: u8 = 10;
 }
 
-fn data<T: MetricNumber>(buffer: &mut Vec<u8>, name: &str, data: &MetricData<T>) -> usize {
+fn data<T: MetricNumber>(buffer: &mut Vec<u8>, name: &str, data: &MetricData<T>, histograms: HistogramFormat) -> usize {
     let mut content = Vec::with_capacity(256);
     let (field, points) = match data {
         MetricData::Gauge(gauge) => {
@@ -72,20 +73,26 @@ fn data<T: MetricNumber>(buffer: &mut Vec<u8>, name: &str, data: &MetricData<T>)
             let times = [sum.start_time(), sum.time()];
             let points = sum.data_points().map(|point| number(point.attributes(), times, point.value()));
             let points = all(&mut content, points);
-            content.integer(2, CUMULATIVE);
+            content.integer(2, temporality(sum.temporality()));
             content.integer(3, u64::from(sum.is_monotonic()));
             (field::SUM, points)
         }
         MetricData::Histogram(histogram) => {
             let times = [histogram.start_time(), histogram.time()];
             let points = all(&mut content, histogram.data_points().map(|point| explicit(point, times)));
-            content.integer(2, CUMULATIVE);
+            content.integer(2, temporality(histogram.temporality()));
+            (field::HISTOGRAM, points)
+        }
+        MetricData::ExponentialHistogram(histogram) if histograms == HistogramFormat::Explicit => {
+            let times = [histogram.start_time(), histogram.time()];
+            let points = all(&mut content, histogram.data_points().map(|point| with_fixed_bounds(name, point, times)));
+            content.integer(2, temporality(histogram.temporality()));
             (field::HISTOGRAM, points)
         }
         MetricData::ExponentialHistogram(histogram) => {
             let times = [histogram.start_time(), histogram.time()];
             let points = all(&mut content, histogram.data_points().map(|point| exponential(name, point, times)));
-            content.integer(2, CUMULATIVE);
+            content.integer(2, temporality(histogram.temporality()));
             (field::EXPONENTIAL_HISTOGRAM, points)
         }
     };
@@ -122,6 +129,31 @@ fn explicit<T: MetricNumber>(point: &HistogramDataPoint<T>, times: [SystemTime; 
     attributes(&mut buffer, 9, point.attributes());
     extremes(&mut buffer, 11, point.min(), point.max());
     buffer
+}
+
+/// Encodes an exponential histogram as a `HistogramDataPoint`.
+fn with_fixed_bounds<T: MetricNumber>(
+    name: &str,
+    point: &ExponentialHistogramDataPoint<T>,
+    times: [SystemTime; 2],
+) -> Vec<u8> {
+    let (mut buffer, counts) = (Vec::with_capacity(1_024), buckets::counts(point));
+    self::times(&mut buffer, times);
+    buffer.fixed64(4, counts.iter().sum());
+    buffer.fixed64(5, point.sum().to_f64().to_bits());
+    packed(&mut buffer, 6, counts.into_iter());
+    packed(&mut buffer, 7, buckets::bounds().iter().map(|bound| bound.to_bits()));
+    for (_, latest) in latest_exemplars(name, point.attributes()) {
+        buffer.bytes(8, &exemplar(latest));
+    }
+    attributes(&mut buffer, 9, point.attributes());
+    extremes(&mut buffer, 11, point.min(), point.max());
+    buffer
+}
+
+/// Returns the number of an `AggregationTemporality`.
+fn temporality(temporality: Temporality) -> u64 {
+    if temporality == Temporality::Cumulative { 2 } else { 1 }
 }
 
 /// Encodes an `ExponentialHistogramDataPoint`.

@@ -19,6 +19,7 @@ use crate::{
 mod field {
     pub(super) const TRACE_ID: u8 = 1;
     pub(super) const SPAN_ID: u8 = 2;
+    pub(super) const TRACE_STATE: u8 = 3;
     pub(super) const PARENT_SPAN_ID: u8 = 4;
     pub(super) const NAME: u8 = 5;
     pub(super) const KIND: u8 = 6;
@@ -88,6 +89,10 @@ impl RecordedSpan {
 
     pub(super) fn set(&mut self, key: &'static str, value: AttributeValue<'_>) {
         attribute::encode(&mut self.body, field::ATTRIBUTES, key, value);
+    }
+
+    pub(super) fn set_trace_state(&mut self, state: &str) {
+        self.body.string(field::TRACE_STATE, state);
     }
 
     pub(super) fn link(&mut self, context: TraceContext) {

@@ -22,11 +22,9 @@ const TRACE: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 fn start(endpoint: &str, protocol: Protocol, interval: Duration) -> export::Exporter {
     let destination =
         Destination { gzip: true, ..Destination::new(Signal::Metrics, endpoint.parse().unwrap(), protocol) };
-    export::start_metrics_exporter(
-        &MetricsConfig { destination, interval },
-        &Resource::builder_empty().build(),
-        metrics::encode,
-    )
+    export::start_metrics_exporter(&MetricsConfig { destination, interval }, &Resource::builder_empty().build(), || {
+        metrics::encode(metrics::HistogramFormat::Exponential)
+    })
     .unwrap()
 }
 

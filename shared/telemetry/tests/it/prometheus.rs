@@ -36,7 +36,7 @@ fn concurrent_initialization_loses_no_counts() {
         .collect();
     starts.into_iter().for_each(|start| start.join().unwrap());
     let text = metrics::exposition(None).text;
-    assert!(text.contains("plumbline_test_starts_total 16"), "{text}");
+    assert!(text.contains(r#"plumbline_test_starts_total{otel_scope_name="plumbline.test"} 16"#), "{text}");
 }
 
 #[test]
@@ -53,12 +53,12 @@ fn durations_always_have_the_same_bucket_bounds() {
     custom.record(3.0, &[]);
     let text = metrics::exposition(None).text;
     for expected in [
-        r#"plumbline_test_wait_seconds_bucket{plumbline_part="relay",le="0.0001220703125"} 1"#,
-        r#"plumbline_test_wait_seconds_bucket{plumbline_part="relay",le="0.000244140625"} 1"#,
-        r#"plumbline_test_wait_seconds_bucket{plumbline_part="relay",le="0.00034526698300124393"} 3"#,
-        r#"plumbline_test_wait_seconds_bucket{plumbline_part="relay",le="64"} 3"#,
-        r#"plumbline_test_wait_seconds_bucket{plumbline_part="relay",le="+Inf"} 4"#,
-        r#"plumbline_test_wait_seconds_count{plumbline_part="relay"} 4"#,
+        r#"plumbline_test_wait_seconds_bucket{plumbline_part="relay",otel_scope_name="plumbline.test",le="0.0001220703125"} 1"#,
+        r#"plumbline_test_wait_seconds_bucket{plumbline_part="relay",otel_scope_name="plumbline.test",le="0.000244140625"} 1"#,
+        r#"plumbline_test_wait_seconds_bucket{plumbline_part="relay",otel_scope_name="plumbline.test",le="0.00034526698300124393"} 3"#,
+        r#"plumbline_test_wait_seconds_bucket{plumbline_part="relay",otel_scope_name="plumbline.test",le="64"} 3"#,
+        r#"plumbline_test_wait_seconds_bucket{plumbline_part="relay",otel_scope_name="plumbline.test",le="+Inf"} 4"#,
+        r#"plumbline_test_wait_seconds_count{plumbline_part="relay",otel_scope_name="plumbline.test"} 4"#,
         "# TYPE plumbline_test_wait_seconds histogram",
         "# HELP plumbline_test_wait_seconds A wait",
         r#"target_info{host_arch="#,
@@ -198,7 +198,11 @@ impl Document {
 
     /// Returns the value of the sample with exactly these labels, in escaped form.
     fn value(&self, name: &str, labels: &[(&str, &str)]) -> f64 {
-        let labels: Vec<_> = labels.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let labels: Vec<_> = labels
+            .iter()
+            .chain(&[("otel_scope_name", "plumbline.test")])
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
         let sample = self.samples.iter().find(|sample| sample.name == name && sample.labels == labels);
         sample.unwrap_or_else(|| panic!("{name} not found")).value
     }

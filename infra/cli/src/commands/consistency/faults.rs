@@ -18,6 +18,7 @@ use crate::{
     CommandError,
     commands::status,
     control::{self, ControlRequest, ReplicaAction},
+    undo::Undo,
 };
 
 /// Pause between two faults.
@@ -74,18 +75,14 @@ impl FaultInjector {
                     return Ok(counts);
                 }
                 let (inject, repair) = fault.requests();
-                self.send(inject).await?;
+                let record = Undo::Fault { description: fault.to_string(), repair }.record(&self.data_dir)?;
+                control::send_request(&self.data_dir, &inject, drop).await?;
                 *counts.entry(fault.to_string()).or_default() += 1;
                 stopped_within(&mut stopped, fault.duration()).await;
-                self.send(repair).await?;
+                record.undo(&self.data_dir).await?;
             }
         }
         Ok(counts)
-    }
-
-    async fn send(&self, request: ControlRequest) -> Result<(), CommandError> {
-        control::send_request(&self.data_dir, &request, drop).await?;
-        Ok(())
     }
 }
 

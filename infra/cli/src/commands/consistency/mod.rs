@@ -14,9 +14,10 @@ use self::faults::{FaultCounts, FaultInjector};
 use crate::{
     CommandError,
     commands::seed,
+    interrupt::{self, until_interrupted},
     output,
     shop_options::{CoordinatorOptions, ShopOptions},
-    temporary_settings::{TemporarySettings, until_interrupted},
+    temporary_settings::TemporarySettings,
 };
 
 /// Maximum age of `eventual` reads.
@@ -124,6 +125,7 @@ impl CheckCommand {
         };
         let config = self.config(data_dir, &faults).await?;
         seed::seed_products(data_dir, &self.shop, &config.seed_products().map_err(ConsistencyError::from)?).await?;
+        interrupt::listen()?;
         let mut settings = TemporarySettings::new(&self.coordinators, data_dir, AUTHOR).await?;
         let result = self.with_ttl(&mut settings, config, faults).await;
         settings.restore().await?;

@@ -10,7 +10,6 @@ use contracts::consistency::Level;
 use driver::{
     Rate,
     browse::{self, BrowseConfig, BrowseReport, Popularity},
-    retail::RetailDataset,
     seed::DemandCoverage,
 };
 use indicatif::ProgressBar;
@@ -21,9 +20,11 @@ use crate::{
     CommandError,
     commands::{seed, status},
     cpu_time::cpu_time,
+    file_options::FileOptions,
+    interrupt,
     output::{self, Cell, Style, Table},
     shop_options::{CoordinatorOptions, ShopOptions},
-    temporary_settings::{CacheSettings, until_interrupted},
+    temporary_settings::CacheSettings,
 };
 
 /// Fills the caches before the measurement.
@@ -63,7 +64,7 @@ pub(crate) struct BrowseCommand {
     #[arg(long, value_name = "LEVEL", default_value_t = Level::Eventual)]
     level: Level,
 
-    /// CSV file of orders to take product popularity from, optionally gzipped [default: a month of real orders]
+    /// CSV file or workbook of orders to take product popularity from, optionally gzipped [default: a month of real orders]
     #[arg(long, value_name = "FILE")]
     zipf_from: Option<PathBuf>,
 
@@ -88,6 +89,9 @@ pub(crate) struct BrowseCommand {
 
     #[command(flatten)]
     shop: ShopOptions,
+
+    #[command(flatten)]
+    file_options: FileOptions,
 }
 
 /// Result of one cache policy.
@@ -102,14 +106,19 @@ struct PolicyResult {
 }
 
 impl BrowseCommand {
-    pub(crate) async fn run(&self, data_dir: &Path) -> Result<(), CommandError> {
-        let retail = RetailDataset::read_or_december_2010(self.zipf_from.as_deref())?;
+    pub(crate) async fn run(&self, data_dir: &Path) -> Result<bool, CommandError> {
+        super::check_open_files(self.connections)?;
+        let retail = self.file_options.read(self.zipf_from.as_deref())?;
         seed::seed_products(data_dir, &self.shop, &retail.seed_products(DemandCoverage::default())).await?;
         let config = self.config(data_dir, Popularity::of(&retail)).await?;
         let mut cache_settings = CacheSettings::new(&self.coordinators, data_dir).await?;
-        let results = until_interrupted(self.measure_each(data_dir, &config, &mut cache_settings)).await;
+        let results = self.measure_each(data_dir, &config, &mut cache_settings).await;
         cache_settings.restore().await?;
-        self.show(&results??)
+        let results = results?;
+        self.show(&results)?;
+        Ok(results
+            .iter()
+            .all(|PolicyResult { report, .. }| !report.interrupted && report.failed.is_empty() && report.dropped == 0))
     }
 
     async fn config(&self, data_dir: &Path, popularity: Popularity) -> Result<BrowseConfig, CommandError> {
@@ -123,6 +132,7 @@ impl BrowseCommand {
             level: self.level,
             write_share: self.write_share,
             seed: self.seed,
+            interrupt: interrupt::token(),
         })
     }
 
@@ -137,8 +147,15 @@ impl BrowseCommand {
         }
         let mut all = Vec::new();
         for policy in &self.policies {
-            cache_settings.set_policy(policy).await?;
+            match cache_settings.set_policy(policy).await {
+                // The measurement then ends at once, and its report is marked as interrupted.
+                Ok(()) | Err(CommandError::Interrupted) => {}
+                Err(error) => return Err(error),
+            }
             all.push(self.measure(data_dir, config, Some(policy.clone())).await?);
+            if config.interrupt.is_cancelled() {
+                break;
+            }
         }
         Ok(all)
     }

@@ -17,11 +17,13 @@ use driver::{
 use indicatif::ProgressBar;
 
 use crate::{
-    CommandError, data_folder, output,
+    CommandError, data_folder, interrupt, output,
     shop_options::{CoordinatorOptions, ShopOptions},
 };
 
 const CONNECTIONS: usize = 256;
+/// Open files besides the connections of the load, including those of background orders.
+const OTHER_FILES: u64 = 128;
 const MAX_IN_FLIGHT: usize = 10_000;
 const SETTLE_SECONDS: u64 = 60;
 
@@ -40,27 +42,37 @@ pub(crate) enum LoadCommand {
 }
 
 impl LoadCommand {
-    /// Runs the load. The exit code is 1 if a flash sale failed its checks.
+    /// Runs the load. The exit code is 1 if it was interrupted, requests failed, or a flash sale failed its checks.
     pub(crate) async fn run(&self, data_dir: &Path) -> Result<ExitCode, CommandError> {
-        match self {
+        interrupt::listen()?;
+        let succeeded = match self {
             Self::Replay(replay) => replay.run(data_dir).await?,
             Self::Synthetic(synthetic) => synthetic.run(data_dir).await?,
-            Self::FlashSale(sale) => return sale.run(data_dir).await,
+            Self::FlashSale(sale) => sale.run(data_dir).await?,
             Self::Browse(browse) => browse.run(data_dir).await?,
             Self::Stampede(stampede) => stampede.run(data_dir).await?,
-        }
-        Ok(ExitCode::SUCCESS)
+        };
+        Ok(if succeeded { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
 }
 
-/// Prints the summary of a run as text or JSON.
-fn show(summary: &Summary, json: bool) -> Result<(), CommandError> {
+/// Refuses a load that would fail at the driver's own limit of open files, which would look like a failure of the shop.
+fn check_open_files(connections: usize) -> Result<(), CommandError> {
+    let needed = (connections as u64).saturating_add(OTHER_FILES);
+    match service::raise_open_file_limit() {
+        Some(limit) if limit < needed => Err(CommandError::OpenFiles { needed, limit }),
+        _ => Ok(()),
+    }
+}
+
+/// Prints the summary of a run as text or JSON, and returns whether it succeeded.
+fn show(summary: &Summary, json: bool) -> Result<bool, CommandError> {
     if json {
         output::line(serde_json::to_string_pretty(summary)?)?;
     } else {
         output::text(summary)?;
     }
-    Ok(())
+    Ok(summary.succeeded())
 }
 
 /// Options of every load run.
@@ -98,7 +110,9 @@ impl Default for RunOptions {
 impl RunOptions {
     /// Returns the driver's configuration. The acknowledgement log is written where the audit reads it.
     pub(crate) async fn config(&self, data_dir: &Path, shop: &ShopOptions) -> Result<RunConfig, CommandError> {
+        check_open_files(self.connections)?;
         let mut config = RunConfig::new(shop.orders(data_dir).await?);
+        config.interrupt = interrupt::token();
         if let Some(run) = &self.run {
             config.run.clone_from(run);
         }

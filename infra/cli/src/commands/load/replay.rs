@@ -10,7 +10,7 @@ use driver::{
 };
 
 use super::{BarrierOptions, RunOptions, RunProgressBar};
-use crate::{CommandError, output, shop_options::ShopOptions};
+use crate::{CommandError, file_options::FileOptions, output, shop_options::ShopOptions};
 
 /// Replay the orders and returns of a file
 #[derive(Debug, clap::Args)]
@@ -18,7 +18,7 @@ use crate::{CommandError, output, shop_options::ShopOptions};
   ./plumbline load replay data/online-retail-2010-12.csv.gz --rate 200
   ./plumbline load replay data/online-retail-2010-12.csv.gz --speed 3600    one hour per second")]
 pub(crate) struct ReplayCommand {
-    /// CSV file, optionally gzipped; see data/README.md for its columns [default: December 2010]
+    /// CSV file or workbook; see data/README.md for its columns [default: December 2010]
     #[arg(value_name = "FILE")]
     file: Option<PathBuf>,
 
@@ -42,11 +42,14 @@ pub(crate) struct ReplayCommand {
 
     #[command(flatten)]
     shop: ShopOptions,
+
+    #[command(flatten)]
+    file_options: FileOptions,
 }
 
 impl ReplayCommand {
-    pub(crate) async fn run(&self, data_dir: &Path) -> Result<(), CommandError> {
-        let retail = RetailDataset::read_or_december_2010(self.file.as_deref())?;
+    pub(crate) async fn run(&self, data_dir: &Path) -> Result<bool, CommandError> {
+        let retail = self.file_options.read(self.file.as_deref())?;
         let pace = match (self.rate, self.speed) {
             (Some(rate), _) => Pace::PerSecond(rate),
             (None, Some(factor)) => Pace::Speedup(factor),
@@ -55,6 +58,7 @@ impl ReplayCommand {
         if !self.run_options.json {
             output::text(format_args!("{}\n", retail.reading))?;
         }
+        output::note(format_args!("expected duration: {}", output::format_duration(pace.duration(&retail))));
         let mut config = self.run_options.config(data_dir, &self.shop).await?;
         config.gate = self.barrier.gate(data_dir).await?;
         let summary = replay(data_dir, config, &self.shop, &retail, pace, !self.no_returns).await?;

@@ -13,7 +13,7 @@ use crate::{
     commands::seed,
     output,
     shop_options::{CoordinatorOptions, ShopOptions},
-    temporary_settings::{CacheSettings, until_interrupted},
+    temporary_settings::CacheSettings,
 };
 
 /// Simulate a cache stampede on one key
@@ -55,7 +55,8 @@ pub(crate) struct StampedeCommand {
 }
 
 impl StampedeCommand {
-    pub(crate) async fn run(&self, data_dir: &Path) -> Result<(), CommandError> {
+    pub(crate) async fn run(&self, data_dir: &Path) -> Result<bool, CommandError> {
+        super::check_open_files(self.callers)?;
         let name = format!("Read by {} callers at once", self.callers);
         let product = SeedProduct { sku: self.sku.clone(), name, price_pence: 100, stock: 1 };
         seed::seed_products(data_dir, &self.shop, &[product]).await?;
@@ -66,15 +67,15 @@ impl StampedeCommand {
             callers: self.callers,
         };
         let mut cache_settings = CacheSettings::new(&self.coordinators, data_dir).await?;
-        let report = until_interrupted(self.run_with_settings(&mut cache_settings, config)).await;
+        let report = self.run_with_settings(&mut cache_settings, config).await;
         cache_settings.restore().await?;
-        let report = report??;
+        let report = report?;
         if self.json {
             output::line(serde_json::to_string_pretty(&report)?)?;
         } else {
-            output::text(report)?;
+            output::text(&report)?;
         }
-        Ok(())
+        Ok(report.failed.is_empty())
     }
 
     async fn run_with_settings(

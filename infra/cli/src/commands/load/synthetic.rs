@@ -71,7 +71,7 @@ pub(crate) struct SyntheticCommand {
 }
 
 impl SyntheticCommand {
-    pub(crate) async fn run(&self, data_dir: &Path) -> Result<(), CommandError> {
+    pub(crate) async fn run(&self, data_dir: &Path) -> Result<bool, CommandError> {
         let (lines, choice) = (self.lines.clone(), self.choice);
         let load = SyntheticLoad { rate: self.rate, lines, skus: self.skus, choice, seed: self.seed };
         let products = load.seed_products(self.stock).map_err(synthetic::LoadError::from)?;

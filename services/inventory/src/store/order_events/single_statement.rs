@@ -32,44 +32,44 @@ const ALREADY_RESERVED: i32 = 3;
 /// Rows are locked in the order of the conditions: offsets, SKUs, order ids. Primary keys serve all lookups.
 const APPLY: &str = "
     WITH positions AS (
-        SELECT topic, partition, batch.next_offset
-          FROM unnest($1::text[], $2::integer[], $3::bigint[], $4::bigint[])
-               AS batch (topic, partition, next_offset, first_offset)
+        SELECT topic, partition, batch.next_offset, greatest(stored.max_timestamp, batch.max_timestamp) AS latest
+          FROM unnest($1::text[], $2::integer[], $3::bigint[], $4::bigint[], $5::bigint[])
+               AS batch (topic, partition, next_offset, first_offset, max_timestamp)
           JOIN inbox_position AS stored USING (topic, partition)
-         WHERE stored.next_offset <= batch.first_offset
+         WHERE stored.next_offset = batch.first_offset
          ORDER BY topic, partition FOR UPDATE OF stored
     ), stock_rows AS (
         SELECT decided.*
-          FROM unnest($5::text[], $6::bigint[], $7::bigint[], $8::bigint[])
+          FROM unnest($6::text[], $7::bigint[], $8::bigint[], $9::bigint[])
                AS decided (sku, available, reserved, version)
           JOIN stock USING (sku)
-         WHERE $20::bigint IS NULL -- no fencing token
-            OR stock.version = decided.version AND (stock.token_epoch, stock.token_counter) <= ($20, $21)
+         WHERE $21::bigint IS NULL -- no fencing token
+            OR stock.version = decided.version AND (stock.token_epoch, stock.token_counter) <= ($21, $22)
          ORDER BY decided.sku FOR UPDATE OF stock
     ), checks AS MATERIALIZED (
         SELECT CASE WHEN (SELECT count(*) FROM positions) < cardinality($1) THEN 1
-                    WHEN (SELECT count(*) FROM stock_rows) < cardinality($5) THEN 2
-                    WHEN EXISTS (SELECT FROM reservations WHERE order_id = ANY($9)) THEN 3
+                    WHEN (SELECT count(*) FROM stock_rows) < cardinality($6) THEN 2
+                    WHEN EXISTS (SELECT FROM reservations WHERE order_id = ANY($10)) THEN 3
                     ELSE 0 END AS error
     ), advanced AS (
-        UPDATE inbox_position AS stored SET next_offset = positions.next_offset FROM positions
+        UPDATE inbox_position AS stored SET next_offset = positions.next_offset, max_timestamp = latest FROM positions
          WHERE (stored.topic, stored.partition) = (positions.topic, positions.partition)
            AND (SELECT error FROM checks) = 0
     ), updated_stock AS (
         UPDATE stock SET available = stock_rows.available, reserved = stock_rows.reserved, version = stock.version + 1,
-                         token_epoch = coalesce($20, token_epoch), token_counter = coalesce($21, token_counter)
+                         token_epoch = coalesce($21, token_epoch), token_counter = coalesce($22, token_counter)
           FROM stock_rows WHERE stock.sku = stock_rows.sku AND (SELECT error FROM checks) = 0
     ), new_reservations AS (
         INSERT INTO reservations (order_id, status, lines, lacking, released_at, trace, decided_at, direct)
-        SELECT *, $15, false
-          FROM unnest($9::uuid[], $10::smallint[], $11::jsonb[], $12::jsonb[], $13::timestamptz[], $14::text[])
+        SELECT *, $16, false
+          FROM unnest($10::uuid[], $11::smallint[], $12::jsonb[], $13::jsonb[], $14::timestamptz[], $15::text[])
          WHERE (SELECT error FROM checks) = 0
     ), confirmed AS (
         UPDATE reservations SET status = 1
-         WHERE order_id = ANY($16) AND status = 0 AND NOT direct AND (SELECT error FROM checks) = 0
+         WHERE order_id = ANY($17) AND status = 0 AND NOT direct AND (SELECT error FROM checks) = 0
     ), new_frames AS (
         INSERT INTO outbox (bucket, message_count, messages)
-        SELECT * FROM unnest($17::smallint[], $18::integer[], $19::bytea[]) WHERE (SELECT error FROM checks) = 0
+        SELECT * FROM unnest($18::smallint[], $19::integer[], $20::bytea[]) WHERE (SELECT error FROM checks) = 0
     )
     SELECT error, pg_current_xact_id()::text::bigint AS xid, pg_current_snapshot()::text AS snapshot FROM checks";
 

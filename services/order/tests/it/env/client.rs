@@ -89,6 +89,10 @@ impl TestClient {
         self.send(self.request(Method::GET, path)).await
     }
 
+    pub(crate) async fn metrics(&self) -> String {
+        testkit::without_scope(&String::from_utf8(self.get("/metrics").await.body).unwrap())
+    }
+
     /// Places an order with additional headers.
     pub(crate) async fn post(&self, body: &Value, headers: &[(&str, &str)]) -> Response {
         let request = self.request(Method::POST, "/orders").json(body);

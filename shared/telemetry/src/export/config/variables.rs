@@ -1,6 +1,6 @@
 //! OpenTelemetry's environment variables for exporters.
 
-use std::{str::FromStr, time::Duration};
+use std::{cell::RefCell, collections::BTreeSet, str::FromStr, time::Duration};
 
 use http::{HeaderMap, HeaderName, HeaderValue, Uri};
 
@@ -8,6 +8,9 @@ use super::{Destination, Protocol, TlsConfig};
 use crate::export::Signal;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Stands for a timeout of 0, which means no limit.
+pub(super) const NO_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
+const GRPC_PORT: u16 = 4317;
 const EXPECTED_URL: &str = "expected a URL such as http://127.0.0.1:4317";
 
 /// An error for an environment variable with an invalid value.
@@ -41,6 +44,8 @@ impl Variable {
 pub(super) struct SignalVariables<'a> {
     pub(super) signal: Signal,
     pub(super) environment: Environment<'a>,
+    /// Messages about ignored values.
+    pub(super) warnings: &'a RefCell<BTreeSet<String>>,
 }
 
 impl SignalVariables<'_> {
@@ -58,74 +63,83 @@ impl SignalVariables<'_> {
         self.get(&specific).or_else(common)
     }
 
-    pub(super) fn number(&self, name: &str) -> Result<Option<u64>, InvalidVariable> {
-        self.get(name).map(parse_integer).transpose()
+    /// Parses a value in lower case. An invalid one is ignored with a warning, as the specification requires.
+    pub(super) fn parse<T>(
+        &self,
+        variable: Option<Variable>,
+        expected: &str,
+        parse: impl FnOnce(&str) -> Option<T>,
+    ) -> Option<T> {
+        let variable = variable?;
+        let value = parse(&variable.value.trim().to_ascii_lowercase());
+        if value.is_none() {
+            self.warnings.borrow_mut().insert(format!("ignoring {}", variable.invalid(format!("expected {expected}"))));
+        }
+        value
     }
 
-    pub(super) fn milliseconds(&self, name: &str) -> Result<Option<Duration>, InvalidVariable> {
-        Ok(self.number(name)?.map(Duration::from_millis))
+    pub(super) fn choice<T: Copy>(&self, variable: Option<Variable>, choices: &[(&str, T)]) -> Option<T> {
+        let names: Vec<_> = choices.iter().map(|(name, _)| *name).collect();
+        self.parse(variable, &names.join(" or "), |text| {
+            choices.iter().find(|(name, _)| *name == text).map(|(_, value)| *value)
+        })
+    }
+
+    pub(super) fn number(&self, name: &str) -> Option<u64> {
+        self.parse(self.get(name), "a non-negative integer", |text| text.parse().ok())
+    }
+
+    pub(super) fn milliseconds(&self, name: &str) -> Option<Duration> {
+        self.number(name).map(Duration::from_millis)
+    }
+
+    pub(super) fn timeout(&self, name: &str) -> Option<Duration> {
+        self.milliseconds(name).map(|timeout| if timeout.is_zero() { NO_TIMEOUT } else { timeout })
     }
 
     /// Returns whether the signal is exported, or `None` if that depends on an endpoint.
-    fn is_enabled(&self) -> Result<Option<bool>, InvalidVariable> {
-        if (self.environment)("OTEL_SDK_DISABLED").is_some_and(|value| value.eq_ignore_ascii_case("true")) {
-            return Ok(Some(false));
+    fn is_enabled(&self) -> Option<bool> {
+        if self.choice(self.get("OTEL_SDK_DISABLED"), &[("true", true), ("false", false)]) == Some(true) {
+            return Some(false);
         }
-        let Some(exporter) = self.get(&format!("OTEL_{}_EXPORTER", self.signal.env_name())) else {
-            return Ok(None);
-        };
-        let mut enabled = false;
-        for name in exporter.value.split(',').map(str::trim) {
-            match name {
-                "otlp" => enabled = true,
-                "none" => {}
-                "prometheus" if self.signal == Signal::Metrics => {}
-                _ if self.signal == Signal::Metrics => {
-                    return Err(exporter.invalid("expected otlp, prometheus or none"));
-                }
-                _ => return Err(exporter.invalid("expected otlp or none")),
-            }
-        }
-        Ok(Some(enabled))
+        let list = self.get(&format!("OTEL_{}_EXPORTER", self.signal.env_name()))?;
+        let mut choices = vec![("otlp", true), ("none", false)];
+        choices.extend((self.signal == Signal::Metrics).then_some(("prometheus", false)));
+        let exporters =
+            list.value.split(',').map(|value| Variable { name: list.name.clone(), value: value.to_owned(), ..list });
+        exporters.filter_map(|exporter| self.choice(Some(exporter), &choices)).max()
     }
 
     /// Returns the destination of the signal, or `None` if it is not exported.
     pub(super) fn destination(&self) -> Result<Option<Destination>, InvalidVariable> {
-        let enabled = self.is_enabled()?;
+        let enabled = self.is_enabled();
         if enabled == Some(false) {
             return Ok(None);
         }
-        let protocol = self.protocol()?;
+        let protocol = self.protocol();
         let Some((endpoint, variable)) = self.endpoint(protocol, enabled == Some(true))? else { return Ok(None) };
         let secure = endpoint.scheme_str() == Some("https");
-        let timeout = self.signal_or_common("TIMEOUT").map(parse_integer).transpose()?;
+        let timeout = self.signal_or_common("TIMEOUT").and_then(|variable| self.timeout(&variable.name));
         Ok(Some(Destination {
             signal: self.signal,
             endpoint,
             protocol,
             headers: self.headers()?,
-            timeout: timeout.map_or(DEFAULT_TIMEOUT, Duration::from_millis),
-            gzip: self.compression()?,
+            timeout: timeout.unwrap_or(DEFAULT_TIMEOUT),
+            gzip: self
+                .choice(self.signal_or_common("COMPRESSION"), &[("gzip", true), ("none", false)])
+                .unwrap_or(false),
             tls: secure.then(|| TlsConfig::from_env(self, variable)).transpose()?,
         }))
     }
 
-    fn protocol(&self) -> Result<Protocol, InvalidVariable> {
-        match self.signal_or_common("PROTOCOL") {
-            None => Ok(Protocol::Grpc),
-            Some(variable) if variable.value == "grpc" => Ok(Protocol::Grpc),
-            Some(variable) if variable.value == "http/protobuf" => Ok(Protocol::Http),
-            Some(variable) => Err(variable.invalid("expected grpc or http/protobuf")),
-        }
-    }
-
-    fn compression(&self) -> Result<bool, InvalidVariable> {
-        match self.signal_or_common("COMPRESSION") {
-            None => Ok(false),
-            Some(variable) if variable.value == "none" => Ok(false),
-            Some(variable) if variable.value == "gzip" => Ok(true),
-            Some(variable) => Err(variable.invalid("expected gzip or none")),
-        }
+    /// Returns the configured protocol. The default is HTTP, except for an endpoint with gRPC's port.
+    fn protocol(&self) -> Protocol {
+        let choices = [("grpc", Protocol::Grpc), ("http/protobuf", Protocol::Http)];
+        self.choice(self.signal_or_common("PROTOCOL"), &choices).unwrap_or_else(|| {
+            let port = self.signal_or_common("ENDPOINT").and_then(|url| Uri::from_str(&url.value).ok()?.port_u16());
+            if port == Some(GRPC_PORT) { Protocol::Grpc } else { Protocol::Http }
+        })
     }
 
     /// Returns the endpoint and its variable. For HTTP, the signal's path is appended to the common endpoint, but not
@@ -133,7 +147,7 @@ impl SignalVariables<'_> {
     /// localhost.
     fn endpoint(&self, protocol: Protocol, expected: bool) -> Result<Option<(Uri, Variable)>, InvalidVariable> {
         let default = || {
-            let port = if protocol == Protocol::Grpc { 4317 } else { 4318 };
+            let port = if protocol == Protocol::Grpc { GRPC_PORT } else { 4318 };
             let name = "OTEL_EXPORTER_OTLP_ENDPOINT".to_owned();
             expected.then(|| Variable { name, value: format!("http://localhost:{port}"), is_specific: false })
         };
@@ -167,11 +181,7 @@ impl SignalVariables<'_> {
     }
 }
 
-fn parse_integer(variable: Variable) -> Result<u64, InvalidVariable> {
-    variable.value.parse().map_err(|_| variable.invalid("expected a non-negative integer"))
-}
-
-fn percent_decode(text: &str) -> Option<Vec<u8>> {
+pub(super) fn percent_decode(text: &str) -> Option<Vec<u8>> {
     let mut rest = text.as_bytes();
     let mut octets = Vec::with_capacity(rest.len());
     while let [first, after @ ..] = rest {

@@ -25,6 +25,8 @@ use crate::export::{Signal, config::Destination};
 
 type Body = BoxBody<Bytes, Infallible>;
 
+const USER_AGENT: &str = concat!("plumbline-otlp-exporter/", env!("CARGO_PKG_VERSION"));
+
 /// Maximum size of a response body.
 const MAX_RESPONSE_SIZE: usize = 64 * 1024;
 
@@ -43,6 +45,7 @@ impl HttpClient {
         let host = destination.endpoint.authority().and_then(|authority| authority.as_str().parse().ok());
         headers.insert(header::HOST, host.unwrap_or(HeaderValue::from_static("localhost")));
         headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
+        headers.entry(header::USER_AGENT).or_insert(HeaderValue::from_static(USER_AGENT));
         if destination.gzip {
             headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
         }
@@ -131,4 +134,21 @@ fn retry_after(response: &Response<Incoming>) -> Option<Duration> {
 
 fn connection_error(error: &dyn std::fmt::Display) -> ExportError {
     ExportError { message: error.to_string(), retryable: true, retry_after: None }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn requests_have_a_user_agent_that_can_be_replaced() {
+        let mut destination =
+            Destination::new(Signal::Traces, Uri::from_static("http://a:1"), crate::export::Protocol::Http);
+        let agent = |to: &Destination| {
+            HttpClient::new(to).request(Default::default()).unwrap().headers()[header::USER_AGENT].clone()
+        };
+        assert_eq!(agent(&destination), USER_AGENT);
+        destination.headers.insert(header::USER_AGENT, HeaderValue::from_static("mine"));
+        assert_eq!(agent(&destination), "mine");
+    }
 }

@@ -48,8 +48,14 @@ impl<'a> AuditBaseline<'a> {
         timeout: Duration,
     ) -> Result<Self, CommandError> {
         let mut baseline = Self { data_dir, external_source, timeout, known: Counts::new() };
-        baseline.known = counts(&baseline.audit(timeout.min(MAX_TIMEOUT_BEFORE)).await?);
+        baseline.refresh().await?;
         Ok(baseline)
+    }
+
+    /// Counts the violations that exist now.
+    pub(super) async fn refresh(&mut self) -> Result<(), CommandError> {
+        self.known = counts(&self.audit(self.timeout.min(MAX_TIMEOUT_BEFORE)).await?);
+        Ok(())
     }
 
     /// Runs the audit after a sale. `wrong` shortens it, because the violations of an oversold product are permanent.
@@ -84,19 +90,23 @@ fn counts(report: &Report) -> Counts {
 #[derive(Debug, Clone)]
 pub(super) struct AuditedSale {
     pub(super) report: FlashSaleReport,
-    pub(super) new_violations: NewViolations,
+    /// `None` if the command was interrupted.
+    pub(super) new_violations: Option<NewViolations>,
 }
 
 impl AuditedSale {
-    /// Returns whether the product was not oversold, all orders could be read back, and the audit found no new
+    /// Returns whether the product was not oversold, all requests succeeded, and the audit found no new
     /// violations.
     pub(super) fn passed(&self) -> bool {
-        self.report.oversold == 0 && self.report.run.settled.fault.is_none() && self.new_violations.violations == 0
+        self.report.oversold == 0
+            && self.report.run.succeeded()
+            && self.new_violations.as_ref().is_some_and(|new| new.violations == 0)
     }
 
     /// Returns the report as JSON, with the audit and the strategy, which is null if it was not changed.
     pub(super) fn to_json(&self, strategy: Option<&str>) -> Result<Value, CommandError> {
         let mut sale = serde_json::to_value(&self.report)?;
+        sale["interrupted"] = json!(self.report.run.interrupted);
         sale["strategy"] = json!(strategy);
         sale["audit"] = serde_json::to_value(&self.new_violations)?;
         Ok(sale)
@@ -112,12 +122,14 @@ impl AuditedSale {
         if let Some(message) = self.report.oversold_message() {
             output::line(Style::Error.paint(&message, output::colour()))?;
         }
-        output::text(self.audit_summary())?;
+        output::text(self.audit_summary(strategy == Some(super::strategies::NO_LOCKS)))?;
         Ok(())
     }
 
-    fn audit_summary(&self) -> String {
-        let NewViolations { violations, before, checks } = &self.new_violations;
+    fn audit_summary(&self, repaired: bool) -> String {
+        let Some(NewViolations { violations, before, checks }) = &self.new_violations else {
+            return "audit: skipped".to_owned();
+        };
         let earlier = if *before > 0 { format!(" ({before} existed before the sale)") } else { String::new() };
         if *violations == 0 {
             return format!("audit: no new violations{earlier}");
@@ -129,6 +141,6 @@ impl AuditedSale {
                 text += &format!("\n    e.g. {}", first.what);
             }
         }
-        text + "\nrun `./plumbline audit` for details"
+        text + if repaired { "\nthe stock has been repaired since" } else { "\nrun `./plumbline audit` for details" }
     }
 }

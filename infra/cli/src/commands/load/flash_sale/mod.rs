@@ -3,7 +3,7 @@
 mod audit;
 mod strategies;
 
-use std::{path::Path, process::ExitCode, time::Duration};
+use std::{path::Path, time::Duration};
 
 use contracts::Sku;
 use driver::{
@@ -12,14 +12,13 @@ use driver::{
 };
 use local::shop::{MAX_INSTANCES, Service};
 
-use self::{
-    audit::{AuditBaseline, AuditedSale},
-    strategies::LockStrategySetting,
-};
+use self::audit::{AuditBaseline, AuditedSale};
+pub(crate) use self::strategies::wait_for_strategy;
 use super::{RunOptions, RunProgressBar};
 use crate::{
     CommandError,
     commands::{audit::AuditSourceOptions, part, seed, status},
+    interrupt::until_interrupted,
     shop_options::{CoordinatorOptions, ShopOptions},
 };
 
@@ -27,14 +26,14 @@ use crate::{
 #[derive(Debug, clap::Args)]
 #[command(
     after_help = "The product is created, or its stock set, before the sale. Each buyer orders one unit as a different customer. The shop \
-is audited afterwards. Exits with 1 if the product was oversold or the audit finds new violations.
+is audited afterwards. Exits with 1 if orders fail, the product was oversold or the audit finds new violations.
 
 Examples:
   ./plumbline load flash-sale
   ./plumbline load flash-sale --sku 85123A --stock 100 --buyers 5000 --rate 2500 --instances 3
   ./plumbline load flash-sale --others 200              measure the effect on orders for other products
-  ./plumbline load flash-sale --strategy none           without locks; restore with `settings`
-  ./plumbline load flash-sale --strategy all            compare all strategies, then restore the setting.
+  ./plumbline load flash-sale --strategy none           without locks; the stock is repaired afterwards
+  ./plumbline load flash-sale --strategy all            compare all strategies.
                                                         Includes redlock if the shop was started with `up --redlock`"
 )]
 pub(crate) struct FlashSaleCommand {
@@ -69,7 +68,7 @@ pub(crate) struct FlashSaleCommand {
           value_parser = clap::value_parser!(u64).range(1..=600))]
     before: u64,
 
-    /// Set inventory's lock strategy first, or `all` to compare all strategies
+    /// Inventory's lock strategy during the sale, or `all` to compare all strategies
     #[arg(long, value_name = "WORD")]
     strategy: Option<String>,
 
@@ -128,22 +127,22 @@ pub(crate) enum FlashSaleOptionsError {
 }
 
 impl FlashSaleCommand {
-    pub(crate) async fn run(&self, data_dir: &Path) -> Result<ExitCode, CommandError> {
+    pub(crate) async fn run(&self, data_dir: &Path) -> Result<bool, CommandError> {
         let sale = self.sale();
         sale.seed_product().map_err(FlashSaleError::from)?;
-        let mut baseline = self.audit_baseline(data_dir).await?;
+        let mut baseline = until_interrupted(self.audit_baseline(data_dir)).await??;
         if let Some(count) = self.instances {
             part::scale(data_dir, Service::Inventory, count).await?;
         }
         match self.strategy.as_deref() {
             Some(strategies::ALL) => strategies::compare_all(self, data_dir, &sale, &mut baseline).await,
             strategy => {
-                if let Some(strategy) = strategy {
-                    self.lock_strategy(data_dir).await?.set_and_wait(strategy).await?;
-                }
-                let sale = self.run_sale(data_dir, &sale, &mut baseline).await?;
+                let sale = match strategy {
+                    Some(strategy) => strategies::run_with(self, data_dir, strategy, &sale, &mut baseline).await?,
+                    None => self.run_sale(data_dir, &sale, &mut baseline).await?,
+                };
                 sale.show(strategy, self.run_options.json)?;
-                Ok(if sale.passed() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+                Ok(sale.passed())
             }
         }
     }
@@ -161,10 +160,9 @@ impl FlashSaleCommand {
         AuditBaseline::new(data_dir, external_source, Duration::from_secs(self.patience)).await
     }
 
-    async fn lock_strategy(&self, data_dir: &Path) -> Result<LockStrategySetting, CommandError> {
-        // Whether an external shop has Redis servers for redlock is unknown.
-        let redlock = self.shop.is_external() || !status::shop_status(data_dir).await?.endpoints.redlock.is_empty();
-        Ok(LockStrategySetting::new(self.coordinators.cluster(data_dir).await?, redlock))
+    /// Returns whether the shop has Redis servers for Redlock. An external shop is assumed to.
+    async fn has_redlock(&self, data_dir: &Path) -> Result<bool, CommandError> {
+        Ok(self.shop.is_external() || !status::shop_status(data_dir).await?.endpoints.redlock.is_empty())
     }
 
     /// Runs one sale and audits the shop.
@@ -175,15 +173,16 @@ impl FlashSaleCommand {
         baseline: &mut AuditBaseline<'_>,
     ) -> Result<AuditedSale, CommandError> {
         let product = sale.seed_product().map_err(FlashSaleError::from)?;
-        seed::seeder(data_dir, &self.shop).await?.set_exact_stock(&product).await?;
+        until_interrupted(seed::seeder(data_dir, &self.shop).await?.set_exact_stock(&product)).await??;
         if sale.others.is_some() {
             seed::seed_products(data_dir, &self.shop, &BackgroundLoad::seed_products()).await?;
         }
         let config = self.run_options.flash_sale_config(data_dir, &self.shop, sale.buyers).await?;
         let progress = RunProgressBar::start();
-        let report = driver::flash_sale::run(config, sale, progress.callback()).await?;
+        let mut report = driver::flash_sale::run(config, sale, progress.callback()).await?;
         drop(progress);
-        let new_violations = baseline.after(report.oversold > 0).await?;
+        let new_violations = until_interrupted(baseline.after(report.oversold > 0)).await.ok().transpose()?;
+        report.run.interrupted |= new_violations.is_none();
         Ok(AuditedSale { report, new_violations })
     }
 }

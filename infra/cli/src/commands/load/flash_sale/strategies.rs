@@ -1,13 +1,13 @@
 //! Changes inventory's lock strategy, and compares all strategies.
 
-use std::{path::Path, process::ExitCode, time::Duration};
+use std::{path::Path, time::Duration};
 
 use contracts::Sku;
 use coordination::{
-    CallError, Cluster, Name, presence,
+    Cluster, Name, presence,
     settings::{Control, ValueType},
 };
-use driver::flash_sale::{BackgroundReport, FlashSale, LatencyRatio};
+use driver::flash_sale::{BackgroundLoad, BackgroundReport, FlashSale, LatencyRatio};
 use tokio::time::timeout;
 
 use super::{
@@ -17,7 +17,10 @@ use super::{
 use crate::{
     CommandError,
     commands::settings,
+    interrupt::{self, until_interrupted},
     output::{self, Cell, Style, Table},
+    temporary_settings::TemporarySettings,
+    undo::Undo,
 };
 
 /// Value of `--strategy` that selects all strategies, one after the other.
@@ -32,46 +35,27 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The strategy that requires independent Redis servers.
 const REDLOCK: &str = "redlock";
+/// The strategy that loses updates on purpose.
+pub(super) const NO_LOCKS: &str = "none";
 
-/// Runs a sale with each strategy and a separate product, then restores the strategy.
+/// Runs a sale with each strategy and a separate product. Returns whether all passed.
 pub(super) async fn compare_all(
     command: &FlashSaleCommand,
     data_dir: &Path,
     sale: &FlashSale,
     baseline: &mut AuditBaseline<'_>,
-) -> Result<ExitCode, CommandError> {
+) -> Result<bool, CommandError> {
     if command.run_options.run.is_some() {
         return Err(FlashSaleOptionsError::OneRun.into());
     }
-    let setting = command.lock_strategy(data_dir).await?;
-    let names = setting.names().await?;
+    let names = supported(command, data_dir).await?;
     let skus = skus(&sale.sku, &names, rand::random())?;
-    let previous = setting.value().await?;
-    let results = run_each(command, data_dir, &setting, sale, names.into_iter().zip(skus), baseline).await;
-    setting.restore(previous.as_deref()).await?;
-    let results = results?;
-    if command.run_options.json {
-        let all = results.iter().map(|(name, result)| result.to_json(Some(name))).collect::<Result<Vec<_>, _>>()?;
-        output::line(serde_json::to_string_pretty(&all)?)?;
-    } else {
-        output::line(format_args!("\n{}", table(&results).render(output::colour())))?;
-    }
-    let right = results.iter().all(|(_, result)| result.passed());
-    Ok(if right { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-async fn run_each(
-    command: &FlashSaleCommand,
-    data_dir: &Path,
-    setting: &LockStrategySetting,
-    sale: &FlashSale,
-    sales: impl Iterator<Item = (String, Sku)>,
-    baseline: &mut AuditBaseline<'_>,
-) -> Result<Vec<(String, AuditedSale)>, CommandError> {
     let mut results = Vec::new();
-    for (name, sku) in sales {
-        setting.set_and_wait(&name).await?;
-        let result = command.run_sale(data_dir, &FlashSale { sku, ..sale.clone() }, baseline).await?;
+    for (name, sku) in names.into_iter().zip(skus) {
+        let result = match run_with(command, data_dir, &name, &FlashSale { sku, ..sale.clone() }, baseline).await {
+            Err(CommandError::Interrupted) => break,
+            result => result?,
+        };
         if !command.run_options.json {
             output::line(Style::Heading.paint(&format!("== {name}"), output::colour()))?;
             result.show(Some(&name), false)?;
@@ -79,7 +63,70 @@ async fn run_each(
         }
         results.push((name, result));
     }
-    Ok(results)
+    if interrupt::token().is_cancelled() {
+        results.last_mut().ok_or(CommandError::Interrupted)?.1.report.run.interrupted = true;
+    }
+    if command.run_options.json {
+        let all = results.iter().map(|(name, result)| result.to_json(Some(name))).collect::<Result<Vec<_>, _>>()?;
+        output::line(serde_json::to_string_pretty(&all)?)?;
+    } else {
+        output::line(format_args!("\n{}", table(&results).render(output::colour())))?;
+    }
+    Ok(results.iter().all(|(_, result)| result.passed()))
+}
+
+/// Runs a sale with a strategy, then restores the previous one and repairs stock that was sold without locks.
+pub(super) async fn run_with(
+    command: &FlashSaleCommand,
+    data_dir: &Path,
+    strategy: &str,
+    sale: &FlashSale,
+    baseline: &mut AuditBaseline<'_>,
+) -> Result<AuditedSale, CommandError> {
+    if strategy == REDLOCK && !command.has_redlock(data_dir).await? {
+        return Err(FlashSaleOptionsError::NoRedlock.into());
+    }
+    let cluster = until_interrupted(command.coordinators.cluster(data_dir)).await??;
+    let mut settings = TemporarySettings::new(&command.coordinators, data_dir, AUTHOR).await?;
+    let background = sale.others.into_iter().flat_map(|_| BackgroundLoad::seed_products()).map(|product| product.sku);
+    let repair = Undo::Stock {
+        coordinators: command.coordinators.clone(),
+        shop: command.shop.clone(),
+        skus: background.chain([sale.sku.clone()]).collect(),
+    };
+    let repair = (strategy == NO_LOCKS).then(|| repair.record(data_dir)).transpose()?;
+    let result = async {
+        settings.set(&SETTING, strategy).await?;
+        until_interrupted(wait_for_strategy(&cluster)).await??;
+        command.run_sale(data_dir, sale, baseline).await
+    }
+    .await;
+    settings.restore().await?;
+    if let Some(repair) = repair {
+        output::note(repair.undo(data_dir).await?);
+        // Repaired violations must not hide those of the next sale.
+        until_interrupted(baseline.refresh()).await.ok().transpose()?;
+    }
+    result
+}
+
+/// Waits until all instances have announced the configured strategy. They acquire no locks until then.
+pub(crate) async fn wait_for_strategy(cluster: &Cluster) -> Result<(), CommandError> {
+    let control = Control::new(cluster);
+    let default = settings::definition(&control, &SETTING).await?.default;
+    let strategy = control.value(&SETTING).await?.unwrap_or(default);
+    let switched = timeout(TIMEOUT, presence::wait_until_unanimous(cluster, &ACTIVE_STRATEGY, &strategy)).await;
+    Ok(switched.map_err(|_| FlashSaleOptionsError::NotSwitched { strategy, waited: TIMEOUT })?)
+}
+
+/// Returns the names of all strategies that this shop supports.
+async fn supported(command: &FlashSaleCommand, data_dir: &Path) -> Result<Vec<String>, CommandError> {
+    let control = Control::new(&command.coordinators.cluster(data_dir).await?);
+    let redlock = command.has_redlock(data_dir).await?;
+    match settings::definition(&control, &SETTING).await?.kind {
+        ValueType::Choice { options } => Ok(options.into_iter().filter(|name| redlock || name != REDLOCK).collect()),
+        other => Err(CommandError::Unexpected(format!("{SETTING} allows {}", other.allowed()))),
+    }
 }
 
 /// Returns a separate SKU for each strategy, so that oversold products of earlier runs have no effect.
@@ -130,55 +177,12 @@ fn table(results: &[(String, AuditedSale)]) -> Table {
             ms(report.deciding_ms.p99),
             times(|others| others.by_sale),
             times(|others| others.by_heat),
-            Cell::number(new_violations.violations).styled(style(new_violations.violations)),
+            new_violations
+                .as_ref()
+                .map_or(Cell::number("-"), |new| Cell::number(new.violations).styled(style(new.violations))),
         ]);
     }
     table
-}
-
-/// The lock strategy of inventory.
-pub(super) struct LockStrategySetting {
-    cluster: Cluster,
-    control: Control,
-    /// Whether the shop has independent Redis servers.
-    redlock: bool,
-}
-
-impl LockStrategySetting {
-    pub(super) fn new(cluster: Cluster, redlock: bool) -> Self {
-        Self { control: Control::new(&cluster), cluster, redlock }
-    }
-
-    /// Returns the names of all strategies that this shop supports.
-    pub(super) async fn names(&self) -> Result<Vec<String>, CommandError> {
-        match settings::definition(&self.control, &SETTING).await?.kind {
-            ValueType::Choice { options } => {
-                Ok(options.into_iter().filter(|name| self.redlock || name != REDLOCK).collect())
-            }
-            other => Err(CommandError::Unexpected(format!("{SETTING} allows {}", other.allowed()))),
-        }
-    }
-
-    /// Returns the configured strategy, or `None` for the default.
-    pub(super) async fn value(&self) -> Result<Option<String>, CallError> {
-        self.control.value(&SETTING).await
-    }
-
-    /// Changes the strategy and waits until all instances have announced it. Instances acquire no locks until then.
-    pub(super) async fn set_and_wait(&self, name: &str) -> Result<(), CommandError> {
-        if name == REDLOCK && !self.redlock {
-            return Err(FlashSaleOptionsError::NoRedlock.into());
-        }
-        self.control.set(&SETTING, Some(name), AUTHOR).await?;
-        let switched = timeout(TIMEOUT, presence::wait_until_unanimous(&self.cluster, &ACTIVE_STRATEGY, name)).await;
-        Ok(switched.map_err(|_| FlashSaleOptionsError::NotSwitched { strategy: name.to_owned(), waited: TIMEOUT })?)
-    }
-
-    /// Restores the previous strategy.
-    pub(super) async fn restore(&self, value: Option<&str>) -> Result<(), CommandError> {
-        self.control.set(&SETTING, value, AUTHOR).await?;
-        Ok(())
-    }
 }
 
 #[cfg(test)]

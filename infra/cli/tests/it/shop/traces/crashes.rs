@@ -37,7 +37,7 @@ pub(super) fn crash_after_first_message(count: u16) -> Vec<InstanceEnv> {
     (1..=count).map(crash).collect()
 }
 
-/// An event is delivered again because its consumer crashed before committing the offset.
+/// An event is not processed again although its consumer crashed before committing the group's offset.
 ///
 /// Must be the first scenario in a shop with crashing instances.
 pub(super) async fn redelivery(customer: &Customer<'_>, shop: &Shop, count: u16) {
@@ -46,7 +46,7 @@ pub(super) async fn redelivery(customer: &Customer<'_>, shop: &Shop, count: u16)
     let decided = |trace: &Trace| {
         let confirmed =
             trace.outcomes("order", "process stock.v1").iter().filter(|outcome| **outcome == "CONFIRMED").count();
-        trace.outcomes("inventory", "process orders.v1").contains(&"skipped") && confirmed == 1
+        trace.has("inventory: process orders.v1") && confirmed == 1
     };
     let instances = (1..=count).map(|n| Part::Service(Service::Inventory, Some(n)));
     let crashes = |part| shop.crashes(part).unwrap();
@@ -71,7 +71,7 @@ async fn wait_until_rebalanced(customer: &Customer<'_>) {
     while consecutive < MIN_WITHOUT_REDELIVERY {
         let placed = customer.place_order(1, &[]).await;
         let trace = customer.complete_trace(&placed.trace, is_final).await;
-        let is_redelivered = trace.outcomes("inventory", "process orders.v1").contains(&"skipped");
+        let is_redelivered = trace.spans_of("inventory", "process orders.v1").len() > 2;
         consecutive = if is_redelivered { 0 } else { consecutive + 1 };
     }
 }
