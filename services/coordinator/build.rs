@@ -7,6 +7,9 @@ fn main() -> std::io::Result<()> {
     println!("cargo:rerun-if-changed={etcd}");
     tonic_prost_build::configure()
         .bytes(".")
+        .file_descriptor_set_path(
+            std::path::PathBuf::from(std::env::var_os("OUT_DIR").unwrap_or_default()).join("api.bin"),
+        )
         .extern_path(".etcdserverpb", "::consensus::api::etcdserverpb")
         .extern_path(".mvccpb", "::consensus::api::mvccpb")
         .extern_path(".authpb", "::consensus::api::authpb")

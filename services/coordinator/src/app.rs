@@ -1,6 +1,15 @@
 //! The coordinator as a process: command line, startup, operation and shutdown.
 
-use std::{io, process::ExitCode, sync::Arc, time::Duration};
+use std::{
+    io,
+    os::{
+        linux::net::SocketAddrExt as _,
+        unix::net::{SocketAddr, UnixDatagram},
+    },
+    process::ExitCode,
+    sync::Arc,
+    time::Duration,
+};
 
 use consensus::node;
 use futures::FutureExt as _;
@@ -150,6 +159,9 @@ pub async fn run(config: Config) -> Result<(), AppError> {
     }
     serve_http(&config, &engine, monitoring, &mut servers)?;
     servers.spawn(serve_clients(config.clone(), engine.clone(), clients)?);
+    if let Some(urls) = config.pinned_peers().remove(&config.name) {
+        servers.spawn(engine::publish_peer_urls(engine.clone(), urls));
+    }
     if let Some(retention) = config.auto_compaction {
         servers.spawn(engine::compact_automatically(engine.clone(), retention));
     }
@@ -207,13 +219,24 @@ fn start(config: &Config, member: RecoveredMember, tls: Option<PeerTls>) -> Resu
     let limits = Limits {
         max_request_bytes: config.max_request_bytes,
         max_txn_ops: config.max_txn_ops,
+        max_learners: config.max_learners,
         quota_bytes: config.quota_backend_bytes,
         request_timeout: BASE_REQUEST_TIMEOUT + 2 * config.election_timeout,
         election_timeout: config.election_timeout,
         strict_reconfiguration: config.strict_reconfig_check,
     };
     let data = config.data_dir.clone();
-    Ok(Engine::start(EngineConfig { identity, limits, config: node, tick, recovered, log, data, tls })?)
+    Ok(Engine::start(EngineConfig {
+        identity,
+        limits,
+        config: node,
+        tick,
+        recovered,
+        log,
+        data,
+        tls,
+        pinned_peers: config.pinned_peers(),
+    })?)
 }
 
 /// Returns the number of ticks per heartbeat: ten, or fewer if a tick would be shorter than 10 ms. More ticks make
@@ -239,6 +262,9 @@ fn serve_clients(
         let min_lease_ttl = (3 * config.election_timeout).div_f64(2.0).as_secs_f64().ceil() as i64;
         let options = grpc::Options { min_lease_ttl, watch_progress_interval: config.watch_progress_interval };
         tracing::info!("ready to serve client requests");
+        if let Err(error) = notify_systemd() {
+            tracing::warn!(%error, "failed to notify systemd");
+        }
         let grpc = grpc::routes(engine.clone(), options);
         for (url, listener) in listeners {
             if url.secure {
@@ -250,11 +276,19 @@ fn serve_clients(
                 );
             }
             let listener = ClientListener::new(listener, tls.clone().filter(|_| url.secure));
-            let endpoints = Arc::new(Endpoints::new(engine.clone()));
+            let endpoints = Arc::new(Endpoints::new(engine.clone(), config.enable_grpc_gateway));
             serving.spawn(listener.serve(Some(grpc.clone()), endpoints, engine.stopping().shared()));
         }
         while serving.join_next().await.is_some() {}
     })
+}
+
+/// Reports readiness to a systemd unit of `Type=notify`, see sd_notify(3).
+fn notify_systemd() -> io::Result<()> {
+    let Ok(socket) = std::env::var("NOTIFY_SOCKET") else { return Ok(()) };
+    let address =
+        socket.strip_prefix('@').map_or_else(|| SocketAddr::from_pathname(&socket), SocketAddr::from_abstract_name)?;
+    UnixDatagram::unbound()?.send_to_addr(b"READY=1", &address).map(drop)
 }
 
 fn serve_http(
@@ -266,7 +300,7 @@ fn serve_http(
     let tls = config.client_tls.server(&PROTOCOLS)?;
     for (url, listener) in listeners {
         let listener = ClientListener::new(listener, tls.clone().filter(|_| url.secure));
-        let endpoints = Arc::new(Endpoints::new(engine.clone()));
+        let endpoints = Arc::new(Endpoints::new(engine.clone(), false));
         servers.spawn(listener.serve(None, endpoints, engine.stopping().shared()));
     }
     Ok(())

@@ -1,12 +1,16 @@
 //! Metrics of this member, served in Prometheus's text format with etcd's names.
 
 use std::{
+    collections::BTreeMap,
     fmt::{Display, Write as _},
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 
-use crate::{engine::Engine, version};
+use crate::{engine::Engine, grpc::methods::Method, version};
 
 /// Number of buckets of a [`Histogram`]. The limits double from 1 ms to 8.192 s, as in etcd.
 const BUCKETS: usize = 14;
@@ -26,6 +30,48 @@ pub struct Metrics {
     pub commit: Histogram,
     /// Time to save a snapshot.
     pub snapshot: Histogram,
+    /// Durations of the steps that applied entries to the store.
+    pub(crate) apply: Histogram,
+    pub(crate) client_sent: Gauge,
+    pub(crate) client_received: Gauge,
+    pub(crate) calls: Family<&'static Method, CallMetrics>,
+    pub(crate) peers: Family<u64, PeerMetrics>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct CallMetrics {
+    pub(crate) started: u64,
+    /// By status code.
+    pub(crate) handled: [u64; 17],
+    pub(crate) duration: Histogram,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct PeerMetrics {
+    pub(crate) sent_bytes: usize,
+    pub(crate) received_bytes: usize,
+    pub(crate) failures: usize,
+    pub(crate) round_trip: Histogram,
+}
+
+/// Metrics by label, created at their first use.
+#[derive(Debug)]
+pub(crate) struct Family<K, M>(Mutex<BTreeMap<K, M>>);
+
+impl<K, M> Default for Family<K, M> {
+    fn default() -> Self {
+        Self(Mutex::default())
+    }
+}
+
+impl<K: Ord, M: Default> Family<K, M> {
+    pub(crate) fn with(&self, key: K, update: impl FnOnce(&mut M)) {
+        update(self.all().entry(key).or_default());
+    }
+
+    fn all(&self) -> MutexGuard<'_, BTreeMap<K, M>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// A counter or gauge.
@@ -41,6 +87,10 @@ impl Gauge {
     /// Adds one.
     pub fn count(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn add(&self, amount: usize) {
+        self.0.fetch_add(amount as u64, Ordering::Relaxed);
     }
 
     /// Returns the value.
@@ -92,6 +142,8 @@ pub(crate) fn text(engine: &Engine) -> String {
     metrics.log(engine);
     metrics.store(engine);
     metrics.disk(engine);
+    metrics.clients(engine.metrics());
+    metrics.peers(engine.metrics());
     metrics.process();
     metrics.0
 }
@@ -105,60 +157,28 @@ impl MetricsText {
         let changes = engine.leadership().borrow().changes;
         let member = engine.identity().member_id;
         let learner = engine.store().members().get(member).is_some_and(|member| member.is_learner);
-        self.gauge(
-            "etcd_server_has_leader",
-            "Whether or not a leader exists. 1 is existence, 0 is not.",
-            u8::from(status.leader != 0),
-        );
-        self.gauge(
-            "etcd_server_is_leader",
-            "Whether or not this member is a leader. 1 if is, 0 otherwise.",
-            u8::from(status.is_leader),
-        );
-        self.gauge(
-            "etcd_server_is_learner",
-            "Whether or not this member is a learner. 1 if is, 0 otherwise.",
-            u8::from(learner),
-        );
-        self.counter("etcd_server_leader_changes_seen_total", "The number of leader changes seen.", changes);
-        self.gauge(
-            "etcd_server_proposals_committed_total",
-            "The total number of consensus proposals committed.",
-            status.committed,
-        );
-        self.gauge(
-            "etcd_server_proposals_applied_total",
-            "The total number of consensus proposals applied.",
-            status.applied,
-        );
-        self.gauge(
-            "etcd_server_proposals_pending",
-            "The current number of pending proposals to commit.",
-            metrics.pending.get(),
-        );
-        self.counter(
-            "etcd_server_proposals_failed_total",
-            "The total number of failed proposals seen.",
-            metrics.failed.get(),
-        );
+        self.gauge("etcd_server_has_leader", "1 if this member knows a leader.", u8::from(status.leader != 0));
+        self.gauge("etcd_server_is_leader", "1 if this member leads.", u8::from(status.is_leader));
+        self.gauge("etcd_server_is_learner", "1 if this member is a learner.", u8::from(learner));
+        self.counter("etcd_server_leader_changes_seen_total", "Leaders this member has known.", changes);
+        self.gauge("etcd_server_proposals_committed_total", "Committed log entries.", status.committed);
+        self.gauge("etcd_server_proposals_applied_total", "Applied log entries.", status.applied);
+        self.gauge("etcd_server_proposals_pending", "Calls waiting for Raft.", metrics.pending.get());
+        self.counter("etcd_server_proposals_failed_total", "Proposals that timed out.", metrics.failed.get());
         self.counter(
             "etcd_server_slow_read_indexes_total",
-            "The total number of pending read indexes not in sync with leader's or timed out read index requests.",
+            "Linearizable reads that timed out.",
             metrics.slow_reads.get(),
         );
-        self.labelled(
-            "etcd_server_id",
-            "Server or member ID in hexadecimal format. 1 for 'server_id' label with current ID.",
-            &format!("server_id=\"{member:x}\""),
-        );
+        self.labelled("etcd_server_id", "This member's ID, as a label.", &format!("server_id=\"{member:x}\""));
         self.labelled(
             "etcd_server_version",
-            "Which version is running. 1 for 'server_version' label with current version.",
+            "The implemented etcd release, as a label.",
             &format!("server_version=\"{}\"", version::ETCD),
         );
         self.labelled(
             "etcd_cluster_version",
-            "Which version is running. 1 for 'cluster_version' label with current cluster version",
+            "Its major and minor version, as a label.",
             &format!("cluster_version=\"{}\"", &version::CLUSTER[..3]),
         );
     }
@@ -186,37 +206,70 @@ impl MetricsText {
             let store = engine.store();
             (store.size(), store.size_in_use(), store.revision(), store.compact_revision())
         };
-        self.gauge(
-            "etcd_mvcc_db_total_size_in_bytes",
-            "Total size of the underlying database physically allocated in bytes.",
-            size,
-        );
-        self.gauge(
-            "etcd_mvcc_db_total_size_in_use_in_bytes",
-            "Total size of the underlying database logically in use in bytes.",
-            in_use,
-        );
-        self.gauge("etcd_debugging_mvcc_current_revision", "The current revision of store.", revision);
-        self.gauge("etcd_debugging_mvcc_compact_revision", "The revision of the last compaction in store.", compacted);
+        self.gauge("etcd_mvcc_db_total_size_in_bytes", "Size of the store.", size);
+        self.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", "Size of the store without compacted history.", in_use);
+        self.gauge("etcd_debugging_mvcc_current_revision", "Latest revision.", revision);
+        self.gauge("etcd_debugging_mvcc_compact_revision", "Revision up to which history is compacted.", compacted);
         self.gauge(
             "etcd_server_quota_backend_bytes",
-            "Current backend storage quota size in bytes.",
+            "Size at which writes are rejected.",
             engine.limits().quota_bytes,
         );
     }
 
     fn disk(&mut self, engine: &Engine) {
         let metrics = engine.metrics();
+        self.histogram("etcd_disk_wal_fsync_duration_seconds", "Time to write and sync the log.", &metrics.fsync);
         self.histogram(
-            "etcd_disk_wal_fsync_duration_seconds",
-            "The latency distributions of fsync called by WAL.",
-            &metrics.fsync,
+            "etcd_disk_backend_commit_duration_seconds",
+            "Time to apply entries to the store, which is in memory.",
+            &metrics.apply,
         );
-        self.histogram(
-            "etcd_snap_db_save_total_duration_seconds",
-            "The total latency distributions of v3 snapshot save",
-            &metrics.snapshot,
+        self.histogram("etcd_snap_db_save_total_duration_seconds", "Time to save a snapshot.", &metrics.snapshot);
+    }
+
+    fn clients(&mut self, metrics: &Metrics) {
+        self.counter("etcd_network_client_grpc_sent_bytes_total", "Size of responses.", metrics.client_sent.get());
+        self.counter(
+            "etcd_network_client_grpc_received_bytes_total",
+            "Size of requests.",
+            metrics.client_received.get(),
         );
+        let all = metrics.calls.all();
+        let calls = all.iter().map(|(method, calls)| {
+            let (service, name) = method.names();
+            (format!(r#"grpc_method="{name}",grpc_service="{service}",grpc_type="{}""#, method.kind), calls)
+        });
+        // All codes from the first call on, so that `rate` sees the first failure.
+        let handled = calls.clone().flat_map(|(labels, calls)| {
+            (0..)
+                .zip(calls.handled)
+                .map(move |(code, count)| (format!(r#"grpc_code="{}",{labels}"#, code_name(code)), count))
+        });
+        self.counters("grpc_server_handled_total", "Finished calls.", handled);
+        self.counters(
+            "grpc_server_started_total",
+            "Started calls.",
+            calls.clone().map(|(labels, calls)| (labels, calls.started)),
+        );
+        self.histograms(
+            "grpc_server_handling_seconds",
+            "Duration of calls.",
+            calls.map(|(labels, calls)| (labels, &calls.duration)),
+        );
+    }
+
+    fn peers(&mut self, metrics: &Metrics) {
+        let all = metrics.peers.all();
+        let peers = |label: &'static str| all.iter().map(move |(id, peer)| (format!(r#"{label}="{id:x}""#), peer));
+        let sent = peers("To").map(|(labels, peer)| (labels, peer.sent_bytes));
+        self.counters("etcd_network_peer_sent_bytes_total", "Size of sent Raft messages.", sent);
+        let received = peers("From").map(|(labels, peer)| (labels, peer.received_bytes));
+        self.counters("etcd_network_peer_received_bytes_total", "Size of received Raft messages.", received);
+        let failures = peers("To").map(|(labels, peer)| (labels, peer.failures));
+        self.counters("etcd_network_peer_sent_failures_total", "Lost and failed connections.", failures);
+        let round_trips = peers("To").map(|(labels, peer)| (labels, &peer.round_trip));
+        self.histograms("etcd_network_peer_round_trip_time_seconds", "Duration of pings.", round_trips);
     }
 
     fn process(&mut self) {
@@ -240,14 +293,37 @@ impl MetricsText {
         let _written_to_memory = write!(self.0, "# HELP {name} {help}\n# TYPE {name} gauge\n{name}{{{label}}} 1\n");
     }
 
+    fn counters(&mut self, name: &str, help: &str, series: impl Iterator<Item = (String, impl Display)>) {
+        let _written_to_memory = write!(self.0, "# HELP {name} {help}\n# TYPE {name} counter\n");
+        self.0.extend(series.map(|(labels, value)| format!("{name}{{{labels}}} {value}\n")));
+    }
+
     fn histogram(&mut self, name: &str, help: &str, histogram: &Histogram) {
-        let (buckets, count, sum) = histogram.read();
+        self.histograms(name, help, [(String::new(), histogram)].into_iter());
+    }
+
+    fn histograms<'a>(&mut self, name: &str, help: &str, series: impl Iterator<Item = (String, &'a Histogram)>) {
         let _written_to_memory = write!(self.0, "# HELP {name} {help}\n# TYPE {name} histogram\n");
-        for (limit, total) in buckets {
-            let _written_to_memory = writeln!(self.0, "{name}_bucket{{le=\"{limit}\"}} {total}");
+        for (labels, histogram) in series {
+            let (buckets, count, sum) = histogram.read();
+            let (before, only) =
+                if labels.is_empty() { Default::default() } else { (format!("{labels},"), format!("{{{labels}}}")) };
+            let buckets = buckets
+                .into_iter()
+                .map(|(limit, total)| (limit.to_string(), total))
+                .chain([("+Inf".to_owned(), count)]);
+            self.0.extend(buckets.map(|(limit, total)| format!("{name}_bucket{{{before}le=\"{limit}\"}} {total}\n")));
+            let _written_to_memory = write!(self.0, "{name}_sum{only} {sum}\n{name}_count{only} {count}\n");
         }
-        let _written_to_memory =
-            write!(self.0, "{name}_bucket{{le=\"+Inf\"}} {count}\n{name}_sum {sum}\n{name}_count {count}\n");
+    }
+}
+
+/// Returns the name of a status code in gRPC for Go.
+fn code_name(code: i32) -> String {
+    match tonic::Code::from(code) {
+        tonic::Code::Ok => "OK".to_owned(),
+        tonic::Code::Cancelled => "Canceled".to_owned(),
+        other => format!("{other:?}"),
     }
 }
 

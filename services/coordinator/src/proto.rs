@@ -1,6 +1,9 @@
 //! The services of etcd and gRPC health checking, generated from `proto/`. etcd's messages are in `consensus::api`.
 #![allow(missing_docs, clippy::all, reason = "generated; the protocol is documented by etcd")]
 
+/// The encoded `FileDescriptorSet` of all services and messages.
+pub(crate) const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/api.bin"));
+
 pub mod etcdserverpb {
     include!(concat!(env!("OUT_DIR"), "/etcdserverpb.rs"));
 }

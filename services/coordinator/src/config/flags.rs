@@ -24,24 +24,21 @@ pub(super) const SECTIONS: &[(&str, &[Flag])] = &[
     (
         "Member",
         &[
-            value("name", "default", "Human-readable name for this member."),
-            value("data-dir", "", "Path to the data directory; defaults to '${name}.etcd'."),
-            value("snapshot-count", "10000", "Number of committed entries to trigger a snapshot."),
-            value("heartbeat-interval", "100", "Time (in milliseconds) of a heartbeat interval."),
-            value("election-timeout", "1000", "Time (in milliseconds) for an election to timeout."),
-            value("listen-peer-urls", "http://localhost:2380", "List of URLs to listen on for peer traffic."),
-            value(
-                "listen-client-urls",
-                "http://localhost:2379",
-                "List of URLs to listen on for client traffic, gRPC and HTTP.",
-            ),
+            value("name", "default", "Name of this member in --initial-cluster and in member lists."),
+            value("data-dir", "", "Directory of the log and snapshots; by default '${name}.etcd'."),
+            value("snapshot-count", "10000", "Log entries between two snapshots."),
+            value("heartbeat-interval", "100", "Milliseconds between the leader's heartbeats."),
+            value("election-timeout", "1000", "Milliseconds without a heartbeat after which an election starts."),
+            value("listen-peer-urls", "http://localhost:2380", "URLs at which other members connect."),
+            value("listen-client-urls", "http://localhost:2379", "URLs at which clients connect, by gRPC or HTTP."),
             value(
                 "quota-backend-bytes",
                 "0",
                 "Store size in bytes at which writes are rejected; 0 for 2 GiB, negative for no limit.",
             ),
-            value("max-txn-ops", "128", "Maximum number of operations permitted in a transaction."),
-            value("max-request-bytes", "1572864", "Maximum client request size in bytes the server will accept."),
+            boolean("enable-grpc-gateway", "true", "Serve the API as JSON under /v3/."),
+            value("max-txn-ops", "128", "Limit of operations per transaction."),
+            value("max-request-bytes", "1572864", "Size limit of a request."),
             value(
                 "watch-progress-notify-interval",
                 "10m",
@@ -57,12 +54,8 @@ pub(super) const SECTIONS: &[(&str, &[Flag])] = &[
     (
         "Clustering",
         &[
-            value(
-                "initial-advertise-peer-urls",
-                "http://localhost:2380",
-                "List of this member's peer URLs to advertise to the rest of the cluster.",
-            ),
-            value("initial-cluster", "", "Initial cluster configuration for bootstrapping: name=url,name=url."),
+            value("initial-advertise-peer-urls", "http://localhost:2380", "URLs that other members use for this one."),
+            value("initial-cluster", "", "All members at the first start: name=url,name=url."),
             value(
                 "initial-cluster-state",
                 "new",
@@ -73,17 +66,15 @@ pub(super) const SECTIONS: &[(&str, &[Flag])] = &[
                 "etcd-cluster",
                 "Token that distinguishes clusters bootstrapped with the same URLs.",
             ),
-            value(
-                "advertise-client-urls",
-                "http://localhost:2379",
-                "List of this member's client URLs to advertise to the public.",
+            value("advertise-client-urls", "http://localhost:2379", "URLs of this member in member lists."),
+            value("max-learners", "1", "Number of learners at which this member refuses to add another."),
+            boolean(
+                "pin-initial-cluster",
+                "false",
+                "Reach members at their URLs in --initial-cluster, also after a restart. Not in etcd.",
             ),
-            boolean("strict-reconfig-check", "true", "Reject reconfiguration requests that would cause quorum loss."),
-            value(
-                "auto-compaction-retention",
-                "0",
-                "Auto compaction retention length. 0 means disable auto compaction.",
-            ),
+            boolean("strict-reconfig-check", "true", "Refuse membership changes that endanger the quorum."),
+            value("auto-compaction-retention", "0", "Amount of history to keep; 0 keeps all."),
             value(
                 "auto-compaction-mode",
                 "periodic",
@@ -94,22 +85,22 @@ pub(super) const SECTIONS: &[(&str, &[Flag])] = &[
     (
         "Security",
         &[
-            value("cert-file", "", "Path to the client server TLS cert file."),
-            value("key-file", "", "Path to the client server TLS key file."),
-            boolean("client-cert-auth", "false", "Enable client cert authentication."),
-            value("trusted-ca-file", "", "Path to the client server TLS trusted CA cert file."),
-            value("peer-cert-file", "", "Path to the peer server TLS cert file."),
-            value("peer-key-file", "", "Path to the peer server TLS key file."),
-            boolean("peer-client-cert-auth", "false", "Enable peer client cert authentication."),
-            value("peer-trusted-ca-file", "", "Path to the peer server TLS trusted CA file."),
+            value("cert-file", "", "Certificate of the client port."),
+            value("key-file", "", "Private key of that certificate."),
+            boolean("client-cert-auth", "false", "Require certificates from clients."),
+            value("trusted-ca-file", "", "CA that signs the clients' certificates."),
+            value("peer-cert-file", "", "Certificate for connections between members."),
+            value("peer-key-file", "", "Private key of that certificate."),
+            boolean("peer-client-cert-auth", "false", "Require certificates from members."),
+            value("peer-trusted-ca-file", "", "CA that signs the members' certificates."),
         ],
     ),
     (
         "Monitoring and logging",
         &[
-            value("listen-metrics-urls", "", "List of URLs to listen on for the /metrics and /health endpoints."),
-            value("log-level", "info", "Only supports debug, info, warn, error, panic, or fatal."),
-            value("log-format", "json", "Only supports json, console."),
+            value("listen-metrics-urls", "", "Additional URLs for metrics and health checks only."),
+            value("log-level", "info", "One of debug, info, warn, error, panic, fatal."),
+            value("log-format", "json", "json or console."),
             value("log-outputs", "default", "Comma-separated list of 'stderr', 'stdout' or file paths."),
         ],
     ),
@@ -133,7 +124,6 @@ pub(super) const IGNORED: &[Flag] = &[
     ignored("max-snapshots", Kind::Value, "5"),
     ignored("max-wals", Kind::Value, "5"),
     ignored("initial-election-tick-advance", Kind::Boolean, "true"),
-    ignored("enable-grpc-gateway", Kind::Boolean, "true"),
     ignored("enable-pprof", Kind::Boolean, "false"),
     ignored("metrics", Kind::Value, "basic"),
     ignored("cors", Kind::Value, "*"),
@@ -150,21 +140,15 @@ pub(super) const IGNORED: &[Flag] = &[
     ignored("raft-read-timeout", Kind::Value, "5s"),
     ignored("raft-write-timeout", Kind::Value, "5s"),
     ignored("memory-mlock", Kind::Boolean, "false"),
-    ignored("max-learners", Kind::Value, "1"),
     ignored("v2-deprecation", Kind::Value, "write-only"),
     ignored("enable-log-rotation", Kind::Boolean, "false"),
     ignored("log-rotation-config-json", Kind::Value, ""),
     ignored("warning-apply-duration", Kind::Value, "100ms"),
     ignored("warning-unary-request-duration", Kind::Value, "300ms"),
-    ignored("experimental-warning-apply-duration", Kind::Value, "100ms"),
-    ignored("experimental-warning-unary-request-duration", Kind::Value, "300ms"),
-    ignored("experimental-watch-progress-notify-interval", Kind::Value, "10m"),
     ignored("compaction-batch-limit", Kind::Value, "1000"),
-    ignored("experimental-compaction-batch-limit", Kind::Value, "1000"),
     ignored("compaction-sleep-interval", Kind::Value, "10ms"),
     ignored("experimental-initial-corrupt-check", Kind::Boolean, "false"),
     ignored("corrupt-check-time", Kind::Value, "0s"),
-    ignored("experimental-corrupt-check-time", Kind::Value, "0s"),
     ignored("compact-hash-check-time", Kind::Value, "1m"),
     ignored("experimental-compact-hash-check-enabled", Kind::Boolean, "false"),
     ignored("experimental-enable-lease-checkpoint", Kind::Boolean, "false"),
@@ -174,9 +158,17 @@ pub(super) const IGNORED: &[Flag] = &[
     ignored("auth-token", Kind::Value, "simple"),
     ignored("auth-token-ttl", Kind::Value, "300"),
     ignored("bcrypt-cost", Kind::Value, "10"),
+    ignored("self-signed-cert-validity", Kind::Value, ""),
+    ignored("distributed-tracing-address", Kind::Value, ""),
+    ignored("distributed-tracing-instance-id", Kind::Value, ""),
+    ignored("distributed-tracing-sampling-rate", Kind::Value, ""),
+    ignored("distributed-tracing-service-name", Kind::Value, ""),
+    ignored("peer-skip-client-san-verification", Kind::Boolean, "false"),
+    ignored("experimental-enable-lease-checkpoint-persist", Kind::Boolean, "false"),
+    ignored("experimental-stop-grpc-service-on-defrag", Kind::Boolean, "false"),
+    ignored("experimental-txn-mode-write-with-shared-buffer", Kind::Boolean, "true"),
     ignored("proxy", Kind::Value, "off"),
     ignored("enable-distributed-tracing", Kind::Boolean, "false"),
-    ignored("experimental-enable-distributed-tracing", Kind::Boolean, "false"),
 ];
 
 /// Flags of etcd that are rejected, since ignoring them would be unsafe. Each has an alternative.
@@ -188,6 +180,16 @@ pub(super) const UNSUPPORTED: &[Flag] = &[
         "false",
         "create certificates and set --peer-cert-file, --peer-key-file and --peer-trusted-ca-file",
     ),
+    unsupported("client-cert-file", Kind::Value, "", "remove it: the JSON gateway needs no certificate"),
+    unsupported("client-key-file", Kind::Value, "", "remove it: the JSON gateway needs no certificate"),
+    unsupported(
+        "peer-client-cert-file",
+        Kind::Value,
+        "",
+        "use a --peer-cert-file that is valid for servers and clients",
+    ),
+    unsupported("peer-client-key-file", Kind::Value, "", "use --peer-key-file"),
+    unsupported("listen-client-http-urls", Kind::Value, "", "--listen-client-urls serves both HTTP and gRPC"),
     unsupported("wal-dir", Kind::Value, "", "the log is in --data-dir; place that on the disk meant for the log"),
     unsupported("client-crl-file", Kind::Value, "", "use short-lived certificates instead"),
     unsupported("peer-crl-file", Kind::Value, "", "use short-lived certificates instead"),
@@ -226,9 +228,13 @@ const fn unsupported(name: &'static str, kind: Kind, default: &'static str, alte
     Flag { name, kind, default, help: alternative, has_effect: true }
 }
 
+/// Returns a flag by its name, or by the name it had in etcd while it was experimental.
 pub(super) fn find(name: &str) -> Option<&'static Flag> {
     let sections = SECTIONS.iter().flat_map(|(_, flags)| flags.iter());
-    sections.chain(IGNORED).chain(UNSUPPORTED).find(|flag| flag.name == name)
+    sections
+        .chain(IGNORED)
+        .chain(UNSUPPORTED)
+        .find(|flag| flag.name == name || name.strip_prefix("experimental-") == Some(flag.name))
 }
 
 /// Returns a flag of `snapshot restore`.

@@ -230,7 +230,11 @@ impl Driver {
         if !self.proposals.is_empty() {
             self.node.propose(self.proposals.drain(..));
         }
+        let started_at = Instant::now();
         let output = self.node.advance();
+        if output.applied {
+            self.shared.metrics.apply.observe(started_at.elapsed());
+        }
         self.execute(output);
     }
 
@@ -318,7 +322,7 @@ impl Driver {
     /// Connects to the current members and disconnects from all others.
     fn update_members(&mut self) {
         let members: Vec<_> = self.shared.store().members().iter().cloned().collect();
-        self.peer_senders.update_members(&self.shared.peers, &members);
+        self.peer_senders.update_members(&self.shared.peers, members);
     }
 
     /// Returns false for entries that arrive while the disk is full. They would fill the memory, and Raft sends them
@@ -331,8 +335,8 @@ impl Driver {
     /// Records whether the disk is full. A leader with a full disk hands over to another member if possible.
     fn disk_full(&mut self, is_full: bool) {
         self.shared.disk_full.store(is_full, Ordering::Relaxed);
-        if is_full {
-            self.node.resign();
+        if is_full && let Some(successor) = self.shared.successor(&self.node.progress()) {
+            self.node.transfer_leadership(successor);
         }
     }
 

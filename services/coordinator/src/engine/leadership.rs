@@ -3,9 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use consensus::node::Status;
+use consensus::node::{PeerProgress, Status};
 
-use super::{Engine, Input, MoveLeaderError, ReadError};
+use super::{Engine, Input, MoveLeaderError, ReadError, Shared};
 use crate::peers::{PeerRefusal, PeerRequest, PeerResponse};
 
 /// Delay before a request to the leader is retried.
@@ -49,6 +49,17 @@ impl Leadership {
             self.changes += 1;
         }
         true
+    }
+}
+
+impl Shared {
+    /// Returns the most up-to-date voter that is connected now. Raft considers a member active for up to an election timeout
+    /// after it has gone.
+    pub(super) fn successor(&self, progress: &[PeerProgress]) -> Option<u64> {
+        let is_voter = |id| self.store().members().get(id).is_some_and(|member| !member.is_learner);
+        let candidates =
+            progress.iter().filter(|peer| is_voter(peer.id) && self.peers.connected_since(peer.id).is_some());
+        candidates.max_by_key(|peer| (peer.active, peer.matched)).map(|peer| peer.id)
     }
 }
 
@@ -102,16 +113,12 @@ impl Engine {
     /// # Errors
     /// Returns an error if the transfer takes longer than `transfer_timeout`.
     pub async fn resign(&self, transfer_timeout: Duration) -> Result<(), MoveLeaderError> {
-        let own = self.identity().member_id;
         let progress = self.request(Input::Progress).await.ok_or(MoveLeaderError::Stopped)?;
-        let voters: Vec<u64> =
-            self.store().members().iter().filter(|member| !member.is_learner).map(|member| member.id).collect();
-        let others = progress.iter().filter(|progress| progress.id != own && voters.contains(&progress.id));
-        let Some(furthest) = others.filter(|progress| progress.active).max_by_key(|progress| progress.matched) else {
+        let Some(successor) = self.shared.successor(&progress) else {
             tracing::info!("skipped leadership transfer; no other voter is available");
             return Ok(());
         };
-        self.transfer(furthest.id, transfer_timeout).await
+        self.transfer(successor, transfer_timeout).await
     }
 }
 

@@ -29,14 +29,16 @@ impl Engine {
     pub async fn change_members(&self, change: MemberChange) -> Result<Vec<Member>, MembershipError> {
         self.shared.check_backlog().map_err(|()| MembershipError::TooManyRequests)?;
         let id = change.member.as_ref().map_or(0, |member| member.id);
+        let max_learners = self.limits().max_learners;
         match change.kind() {
             Kind::Promote => return self.promote(id).await,
             Kind::Add => self.check_add(true)?,
+            Kind::AddLearner if max_learners == 0 => return Err(node::MembershipError::TooManyLearners.into()),
             Kind::AddLearner => self.check_add(false)?,
             Kind::Remove => self.check_remove(id)?,
             Kind::Update => {}
         }
-        self.replicate_change(change).await
+        self.replicate_change(MemberChange { max_learners, ..change }).await
     }
 
     async fn replicate_change(&self, change: MemberChange) -> Result<Vec<Member>, MembershipError> {
@@ -168,6 +170,24 @@ impl Engine {
     }
 }
 
+/// Makes the member list show these peer URLs for this member, with retries until it does or the member stops.
+pub async fn publish_peer_urls(engine: Engine, urls: Vec<String>) {
+    let update = async {
+        loop {
+            if engine.read_index().await.is_ok() {
+                let own = engine.store().members().get(engine.identity().member_id).cloned();
+                let Some(own) = own.filter(|own| own.peer_ur_ls != urls) else { return };
+                let member = Some(Member { peer_ur_ls: urls.clone(), ..own });
+                let change = MemberChange { kind: Kind::Update.into(), member, ..MemberChange::default() };
+                let Err(error) = engine.change_members(change).await else { return };
+                tracing::debug!(%error, "failed to update the peer URLs, retrying");
+            }
+            tokio::time::sleep(engine.limits().election_timeout).await;
+        }
+    };
+    engine.shared.stopping.run_until_cancelled(update).await;
+}
+
 /// Publishes the name and client URLs through the log, with retries. Returns false if the member stops before that
 /// succeeds.
 pub async fn publish(engine: &Engine, client_urls: Vec<String>) -> bool {
@@ -175,9 +195,14 @@ pub async fn publish(engine: &Engine, client_urls: Vec<String>) -> bool {
     let attributes = MemberAttributes { id: member_id, name, client_urls };
     loop {
         let command = Command { operation: Some(Operation::MemberAttributes(attributes.clone())) };
+        // The attributes may also come from this member's own log, so only a leader can confirm that the store is current.
+        let confirmed = async {
+            engine.wait_until_applied(&attributes).await;
+            engine.read_index().await
+        };
         let published = tokio::select! {
             published = engine.replicate(command) => published.map(drop),
-            () = engine.wait_until_applied(&attributes) => Ok(()),
+            Ok(()) = confirmed => Ok(()),
             () = engine.stopping() => return false,
         };
         match published {

@@ -45,7 +45,7 @@ pub use self::{
     compaction::{Retention, compact_automatically},
     error::{EngineError, MembershipError, MoveLeaderError, ProposeError, ReadError},
     leadership::Leadership,
-    membership::publish,
+    membership::{publish, publish_peer_urls},
 };
 use crate::{
     metrics::Metrics,
@@ -104,6 +104,8 @@ pub struct EngineConfig {
     pub data: PathBuf,
     /// TLS settings for peers, if enabled.
     pub tls: Option<PeerTls>,
+    /// Peer URLs that replace the stored ones, by member name.
+    pub pinned_peers: std::collections::HashMap<String, Vec<String>>,
 }
 
 /// Cluster ID, member ID and name.
@@ -124,6 +126,8 @@ pub struct Limits {
     pub max_request_bytes: usize,
     /// Maximum number of operations in a transaction.
     pub max_txn_ops: usize,
+    /// Maximum number of learners.
+    pub max_learners: u64,
     /// Size of the store in bytes at which writes are rejected.
     pub quota_bytes: u64,
     /// Time limit for a call.
@@ -140,13 +144,13 @@ impl Engine {
     /// # Errors
     /// Returns an error if Raft rejects the recovered state or the log writer thread can't be created.
     pub fn start(config: EngineConfig) -> Result<RunningEngine, EngineError> {
-        let EngineConfig { identity, limits, config, tick, recovered, log, data, tls } = config;
+        let EngineConfig { identity, limits, config, tick, recovered, log, data, tls, pinned_peers } = config;
         let (inputs, received) = mpsc::unbounded_channel();
         let clock = TickClock::new(tick, config.heartbeat_ticks, config.election_ticks);
         let node = Node::start(config, recovered, 0)?;
         let store: Arc<RwLock<_>> = Arc::clone(node.store());
         let metrics = Arc::new(Metrics::default());
-        let peers = Arc::new(Peers::new(&identity, inputs.clone(), tls));
+        let peers = Arc::new(Peers::new(&identity, inputs.clone(), tls, Arc::clone(&metrics)));
         let (applied, applied_receiver) = watch::channel(node.status().applied);
         let (leadership, leadership_receiver) = watch::channel(Leadership::new(node.status()));
         let snapshots = SnapshotTransfers {
@@ -178,7 +182,7 @@ impl Engine {
             node,
             shared: Arc::clone(&shared),
             inputs: received,
-            peer_senders: PeerSenders::default(),
+            peer_senders: PeerSenders::new(pinned_peers),
             log_writer,
             snapshots,
             applied,

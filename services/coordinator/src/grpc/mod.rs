@@ -13,6 +13,7 @@ mod kv;
 mod lease;
 mod lock;
 mod maintenance;
+pub(crate) mod methods;
 mod recipes;
 mod snapshot;
 mod status;
@@ -27,7 +28,8 @@ use std::{
     time::Duration,
 };
 
-use futures::future::{BoxFuture, FutureExt as _};
+use futures::future::{BoxFuture, FutureExt as _, TryFutureExt as _};
+use http_body_util::BodyExt as _;
 use tonic::{
     Status,
     body::Body,
@@ -38,18 +40,9 @@ use tonic::{
 };
 
 use self::{
-    auth::AuthService,
-    cluster::ClusterService,
-    context::Context,
-    election::ElectionService,
-    filter::{FilterFuture, RequestFilter},
-    health::HealthService,
-    kv::KvService,
-    lease::LeaseService,
-    lock::LockService,
-    maintenance::MaintenanceService,
-    recipes::Recipes,
-    watch::WatchServer,
+    auth::AuthService, cluster::ClusterService, context::Context, election::ElectionService, filter::RequestFilter,
+    health::HealthService, kv::KvService, lease::LeaseService, lock::LockService, maintenance::MaintenanceService,
+    methods::MeasuredCall, recipes::Recipes, watch::WatchServer,
 };
 use crate::{
     engine::Engine,
@@ -93,7 +86,10 @@ type ResponseFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
 /// The whole API as one HTTP/2 service. Clones share their state. Each connection needs its own clone.
 #[derive(Clone, Debug)]
-pub struct Routes(RequestFilter<Services>);
+pub struct Routes {
+    services: RequestFilter<Services>,
+    engine: Engine,
+}
 
 #[derive(Clone, Debug)]
 struct Services {
@@ -125,25 +121,36 @@ impl Routes {
             lock: LockServer::new(LockService(recipes.clone())).max_decoding_message_size(max_bytes),
             election: ElectionServer::new(ElectionService(recipes)).max_decoding_message_size(max_bytes),
         };
-        Self(RequestFilter::new(services, context))
+        Self { engine: context.engine().clone(), services: RequestFilter::new(services, context) }
     }
 }
 
 impl<B> Service<Request<B>> for Routes
 where
-    B: HttpBody + Send + 'static,
+    B: HttpBody<Data = bytes::Bytes> + Send + 'static,
     B::Error: Into<StdError> + Send + 'static,
 {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = FilterFuture<ResponseFuture>;
+    type Future = ResponseFuture;
 
     fn poll_ready(&mut self, context: &mut TaskContext<'_>) -> Poll<Result<(), Infallible>> {
-        Service::<Request<B>>::poll_ready(&mut self.0, context)
+        Service::<Request<B>>::poll_ready(&mut self.services, context)
     }
 
     fn call(&mut self, request: Request<B>) -> Self::Future {
-        self.0.call(request)
+        let (call, engine) = (MeasuredCall::start(&self.engine, request.uri().path()), self.engine.clone());
+        let request = request.map(|body| {
+            body.map_frame(move |frame| {
+                engine.metrics().client_received.add(frame.data_ref().map_or(0, |data| data.len()));
+                frame
+            })
+        });
+        let response = self.services.call(request.map(Body::new));
+        match call {
+            Some(call) => response.map_ok(|response| call.attach(response)).boxed(),
+            None => response.boxed(),
+        }
     }
 }
 

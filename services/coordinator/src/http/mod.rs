@@ -1,5 +1,6 @@
-//! The port for clients: gRPC, health checks and metrics.
+//! The port for clients: gRPC, its JSON gateway, health checks and metrics.
 
+mod gateway;
 mod server;
 
 use bytes::Bytes;
@@ -18,13 +19,14 @@ use crate::{
 #[derive(Debug)]
 pub struct Endpoints {
     engine: Engine,
+    gateway: bool,
 }
 
 impl Endpoints {
-    /// Creates the endpoints of an engine.
+    /// Creates the endpoints of an engine, with or without the JSON gateway.
     #[must_use]
-    pub fn new(engine: Engine) -> Self {
-        Self { engine }
+    pub fn new(engine: Engine, gateway: bool) -> Self {
+        Self { engine, gateway }
     }
 
     async fn respond(&self, request: &Parts) -> Response<Body> {

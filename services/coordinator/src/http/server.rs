@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use futures::future::Either;
+use futures::future::BoxFuture;
 use hyper::{Request, Response, body::Incoming};
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
@@ -25,7 +25,7 @@ use tokio::{
 use tokio_rustls::TlsAcceptor;
 use tonic::{body::Body, codegen::Service};
 
-use super::Endpoints;
+use super::{Endpoints, gateway};
 use crate::{grpc::Routes, urls::Url};
 
 /// Protocols offered over TLS, in order of preference.
@@ -165,25 +165,28 @@ type HandlerResult = Result<Response<Body>, Infallible>;
 impl hyper::service::Service<Request<Incoming>> for Handler {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Either<GrpcFuture, Pin<Box<dyn Future<Output = HandlerResult> + Send>>>;
+    type Future = BoxFuture<'static, HandlerResult>;
 
     fn call(&self, request: Request<Incoming>) -> Self::Future {
         let is_grpc = |request: &Request<Incoming>| {
             let kind = request.headers().get(hyper::header::CONTENT_TYPE);
             kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
         };
-        match &self.grpc {
+        match (&self.grpc, gateway::find(request.uri().path())) {
             // The gRPC services are always ready.
-            Some(grpc) if is_grpc(&request) => Either::Left(grpc.clone().call(request)),
+            (Some(grpc), _) if is_grpc(&request) => grpc.clone().call(request),
+            (Some(grpc), Some(method)) if self.endpoints.gateway => {
+                let response =
+                    gateway::respond(grpc.clone(), method, request, self.endpoints.engine.limits().max_request_bytes);
+                Box::pin(async { Ok(response.await) })
+            }
             _ => {
                 let endpoints = Arc::clone(&self.endpoints);
-                Either::Right(Box::pin(async move { Ok(endpoints.respond(&request.into_parts().0).await) }))
+                Box::pin(async move { Ok(endpoints.respond(&request.into_parts().0).await) })
             }
         }
     }
 }
-
-type GrpcFuture = <Routes as Service<Request<Incoming>>>::Future;
 
 /// The open streams of a connection, each in a task. Clones share them.
 ///

@@ -34,7 +34,7 @@ pub(super) async fn run(
     messages: mpsc::Receiver<Message>,
     requests: mpsc::Receiver<PendingRequest>,
 ) {
-    let mut link = PeerLink { peers, id, messages, requests, callers: HashMap::new(), last_number: 0 };
+    let mut link = PeerLink { peers, id, messages, requests, callers: HashMap::new(), last_number: 0, pinged_at: None };
     let (mut delay, mut attempts, mut was_reported) = (RECONNECT_DELAYS.0, 0, false);
     loop {
         let url = urls.get(attempts % urls.len().max(1)).map_or("", String::as_str);
@@ -66,6 +66,8 @@ struct PeerLink {
     /// Callers waiting for a response, by request number.
     callers: HashMap<u64, oneshot::Sender<PeerResponse>>,
     last_number: u64,
+    /// The time of the oldest unanswered ping.
+    pinged_at: Option<Instant>,
 }
 
 impl PeerLink {
@@ -85,6 +87,7 @@ impl PeerLink {
         self.peers.set_connected(self.id, false);
         // Dropping the channels notifies the callers.
         self.callers.clear();
+        self.pinged_at = None;
         ended
     }
 
@@ -99,7 +102,8 @@ impl PeerLink {
                     if count == 0 {
                         return Ok(());
                     }
-                    send(connection, &mut batch).await?;
+                    let bytes = send(connection, &mut batch).await?;
+                    self.peers.metrics.peers.with(self.id, |peer| peer.sent_bytes += bytes);
                 }
                 request = self.requests.recv() => {
                     let Some(request) = request else { return Ok(()) };
@@ -118,6 +122,7 @@ impl PeerLink {
                         return Err(PeerError::Timeout);
                     }
                     self.callers.retain(|_, caller| !caller.is_closed());
+                    self.pinged_at.get_or_insert_with(Instant::now);
                     connection.put(FrameKind::Ping, |_| {});
                     connection.flush().await?;
                 }
@@ -134,7 +139,12 @@ impl PeerLink {
 
     fn handle_frame(&mut self, kind: FrameKind, body: Bytes) -> Result<(), PeerError> {
         match kind {
-            FrameKind::Ping => Ok(()),
+            FrameKind::Ping => {
+                if let Some(at) = self.pinged_at.take() {
+                    self.peers.metrics.peers.with(self.id, |peer| peer.round_trip.observe(at.elapsed()));
+                }
+                Ok(())
+            }
             FrameKind::Response => {
                 let response = Response::decode(body).map_err(|_| PeerError::Undecodable("a response"))?;
                 if let (Some(caller), Some(response)) = (self.callers.remove(&response.number), response.response) {
@@ -149,6 +159,7 @@ impl PeerLink {
 
     /// Reports why there is no connection. Repeated failures are only logged at debug level.
     fn report(&self, url: &str, reason: &PeerError, was_reported: &mut bool) {
+        self.peers.metrics.peers.with(self.id, |peer| peer.failures += 1);
         let peer = format_args!("{:x}", self.id);
         if std::mem::replace(was_reported, true) {
             tracing::debug!(%peer, url, %reason, "peer still unreachable");
@@ -177,12 +188,14 @@ impl PeerLink {
     }
 }
 
-async fn send(connection: &mut Connection, batch: &mut Vec<Message>) -> Result<(), PeerError> {
+/// Sends the messages and returns their size.
+async fn send(connection: &mut Connection, batch: &mut Vec<Message>) -> Result<usize, PeerError> {
+    let bytes = batch.iter().map(|message| message.encoded_len()).sum();
     for message in batch.drain(..) {
         connection.put(FrameKind::Raft, |buffer| message.encode_raw(buffer));
         if connection.unsent() >= BATCH_LIMITS.1 {
             connection.flush().await?;
         }
     }
-    connection.flush().await
+    connection.flush().await.map(|()| bytes)
 }

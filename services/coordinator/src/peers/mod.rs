@@ -31,6 +31,7 @@ use self::{
 };
 use crate::{
     engine::{Identity, InputSender},
+    metrics::Metrics,
     urls::Url,
 };
 
@@ -47,6 +48,7 @@ pub struct Peers {
     cluster_id: u64,
     member_id: u64,
     inputs: InputSender,
+    metrics: Arc<Metrics>,
     tls: Option<PeerTls>,
     peers: Mutex<HashMap<u64, PeerState>>,
 }
@@ -64,9 +66,9 @@ impl std::fmt::Debug for Peers {
 }
 
 impl Peers {
-    pub(crate) fn new(identity: &Identity, inputs: InputSender, tls: Option<PeerTls>) -> Self {
+    pub(crate) fn new(identity: &Identity, inputs: InputSender, tls: Option<PeerTls>, metrics: Arc<Metrics>) -> Self {
         let Identity { cluster_id, member_id, .. } = *identity;
-        Self { cluster_id, member_id, inputs, tls, peers: Mutex::default() }
+        Self { cluster_id, member_id, inputs, metrics, tls, peers: Mutex::default() }
     }
 
     /// Returns since when a member has been connected without interruption.
@@ -108,8 +110,10 @@ impl Peers {
 }
 
 /// The queues to all other members.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct PeerSenders {
+    /// Peer URLs that replace the stored ones, by member name.
+    pinned: HashMap<String, Vec<String>>,
     senders: HashMap<u64, PeerSender>,
 }
 
@@ -120,6 +124,10 @@ struct PeerSender {
 }
 
 impl PeerSenders {
+    pub(crate) fn new(pinned: HashMap<String, Vec<String>>) -> Self {
+        Self { pinned, senders: HashMap::new() }
+    }
+
     /// Queues a message without waiting.
     ///
     /// # Errors
@@ -132,7 +140,12 @@ impl PeerSenders {
     }
 
     /// Connects to new members and disconnects from removed ones.
-    pub(crate) fn update_members(&mut self, peers: &Arc<Peers>, members: &[Member]) {
+    pub(crate) fn update_members(&mut self, peers: &Arc<Peers>, mut members: Vec<Member>) {
+        for member in &mut members {
+            if let Some(urls) = self.pinned.get(&member.name) {
+                member.peer_ur_ls.clone_from(urls);
+            }
+        }
         let is_current = |id: u64, sender: &PeerSender| {
             members.iter().any(|member| member.id == id && member.peer_ur_ls == sender.urls)
         };

@@ -191,6 +191,7 @@ impl Shared {
     }
 
     fn message(&self, body: Bytes, from: u64) -> Result<Message, PeerError> {
+        self.config.engine.metrics().peers.with(from, |peer| peer.received_bytes += body.len());
         let message = Message::decode(body).map_err(|_| PeerError::Undecodable("a Raft message"))?;
         // Former leaders forward proposals and reads to the new leader with the original sender.
         let is_forwarded = matches!(message.get_msg_type(), MessageType::MsgPropose | MessageType::MsgReadIndex);

@@ -59,6 +59,10 @@ impl Node {
     }
 
     pub(crate) fn start(&self, cluster: &[&Self], more: &[&str]) -> Member {
+        Member::spawn(self.command(cluster, more))
+    }
+
+    pub(crate) fn command(&self, cluster: &[&Self], more: &[&str]) -> Command {
         let entry = |node: &&Self| format!("{}={}", node.name, node.peer_url());
         let cluster = cluster.iter().map(entry).collect::<Vec<_>>().join(",");
         let mut command = coordinator();
@@ -66,7 +70,7 @@ impl Node {
         command.args(["--listen-client-urls", &self.client_url(), "--advertise-client-urls", &self.client_url()]);
         command.args(["--listen-peer-urls", &self.peer_url(), "--initial-advertise-peer-urls", &self.peer_url()]);
         command.args(["--initial-cluster", &cluster]).args(more);
-        Member::spawn(command)
+        command
     }
 
     pub(crate) async fn kv(&self) -> KvClient<Channel> {

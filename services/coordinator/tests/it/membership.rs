@@ -145,3 +145,16 @@ async fn a_member_that_lost_its_data_can_not_start_as_new() {
     let event = restarted.wait_for("member failed");
     assert!(event["error"].as_str().unwrap().contains("has already been bootstrapped"), "{event}");
 }
+
+#[tokio::test]
+async fn the_number_of_learners_is_limited_by_the_flag() {
+    let folder = tempfile::tempdir().unwrap();
+    let [one, first, second, third] = ["a", "b", "c", "d"].map(|name| Node::new(&folder, name));
+    let mut member = one.start(&[&one], &["--max-learners=2"]);
+    member.wait_for(READY);
+    add(&one, &first, true).await;
+    add(&one, &second, true).await;
+    let request = MemberAddRequest { peer_ur_ls: vec![third.peer_url()], is_learner: true };
+    let error = one.members().await.member_add(request).await.unwrap_err();
+    assert_eq!(error.message(), "etcdserver: too many learner members in cluster");
+}

@@ -15,9 +15,6 @@ use crate::{
     store::Store,
 };
 
-/// Maximum number of learners in a cluster, as in etcd by default.
-const MAX_LEARNERS: usize = 1;
-
 /// Reason why a membership change was rejected. Nothing has changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MembershipError {
@@ -132,7 +129,7 @@ fn check_change(change: &MemberChange, store: &Store) -> Option<MembershipError>
     let known = members.get(changed.id);
     let has_same_url = |other: &Member| other.peer_ur_ls.iter().any(|url| changed.peer_ur_ls.contains(url));
     let url_exists = || members.iter().any(|member| member.id != changed.id && has_same_url(member));
-    let is_full = || members.iter().filter(|member| member.is_learner).count() >= MAX_LEARNERS;
+    let is_full = || members.iter().filter(|member| member.is_learner).count() as u64 >= change.max_learners.max(1);
     match (change.kind(), known) {
         (Kind::Add | Kind::AddLearner, Some(_)) => Some(MembershipError::IdExists),
         (Kind::Add | Kind::AddLearner, None) if url_exists() => Some(MembershipError::PeerUrlExists),
