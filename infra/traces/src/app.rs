@@ -19,6 +19,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::{
     config::{Command, Config},
+    cors::Cors,
     http::HttpServer,
     journal::{Journal, JournalError},
     otlp::{Grpc, Http, Receiver},
@@ -114,8 +115,14 @@ pub async fn run(config: Config) -> Result<(), AppError> {
     let mut servers = JoinSet::new();
     let server = |listener| HttpServer::new(listener, config.connections);
     servers.spawn(server(otlp_grpc.0).serve(Grpc(Arc::clone(&receiver)), stopping.clone()));
-    servers.spawn(server(otlp_http.0).serve(Http(Arc::clone(&receiver)), stopping.clone()));
-    servers.spawn(server(query.0).serve(QueryEndpoint::new(receiver, store), stopping));
+    servers.spawn(server(otlp_http.0).serve(
+        Cors { origins: config.allowed_origins.clone(), handler: Http(Arc::clone(&receiver)) },
+        stopping.clone(),
+    ));
+    servers.spawn(server(query.0).serve(
+        Cors { origins: config.allowed_origins.clone(), handler: QueryEndpoint::new(receiver, store) },
+        stopping,
+    ));
     println!("{}", serde_json::to_string(&addresses).unwrap_or_default());
     tracing::info!(?addresses, memory = config.memory, "accepting traces");
 

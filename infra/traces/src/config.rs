@@ -1,6 +1,6 @@
 //! Configuration by flags and environment variables. Flags take precedence.
 
-use std::{collections::HashMap, fmt::Write as _, net::SocketAddr, path::PathBuf, time::Duration};
+use std::{collections::HashMap, fmt::Write as _, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 
 use crate::protobuf::SpanLimits;
 
@@ -22,6 +22,8 @@ pub struct Config {
     pub otlp_http: SocketAddr,
     /// Address of the query API and the web page.
     pub query: SocketAddr,
+    /// Origins whose pages may use OTLP/HTTP and the query API; `*` allows all.
+    pub allowed_origins: Arc<[String]>,
     /// Memory for spans in bytes.
     pub memory: usize,
     /// Journal file.
@@ -100,6 +102,7 @@ impl Config {
             otlp_grpc: errors.address("otlp-grpc", "expected an address and port such as 127.0.0.1:4317"),
             otlp_http: errors.address("otlp-http", "expected an address and port such as 127.0.0.1:4318"),
             query: errors.address("query", "expected an address and port such as 127.0.0.1:16686"),
+            allowed_origins: errors.origins("allowed-origins"),
             memory: errors.bytes("memory", 1 << 20) as usize,
             file: Some(values.get("file")).filter(|path| !path.is_empty()).map(PathBuf::from),
             file_size: errors.bytes("file-size", 1 << 20),
@@ -148,6 +151,19 @@ impl ValueErrors<'_> {
             self.add(flag, help);
             SocketAddr::from(([127, 0, 0, 1], 0))
         })
+    }
+
+    fn origins(&mut self, flag: &'static str) -> Arc<[String]> {
+        let origins =
+            self.values.get(flag).split(',').map(|origin| origin.trim().trim_end_matches('/').to_ascii_lowercase());
+        let origins: Arc<[_]> = origins.filter(|origin| !origin.is_empty()).collect();
+        if !origins
+            .iter()
+            .all(|origin| origin == "*" || origin.split_once("://").is_some_and(|(_, host)| !host.contains(['/', '*'])))
+        {
+            self.add(flag, "expected origins such as http://localhost:3000, or *");
+        }
+        origins
     }
 
     fn number(&mut self, flag: &'static str, min: usize) -> usize {
@@ -251,6 +267,7 @@ const FLAGS: &[Flag] = &[
     flag("otlp-grpc", "127.0.0.1:4317", "Address for OTLP/gRPC. Port 0 selects a free port."),
     flag("otlp-http", "127.0.0.1:4318", "Address for OTLP/HTTP (/v1/traces)."),
     flag("query", "127.0.0.1:16686", "Address of the query API and the web page."),
+    flag("allowed-origins", "", "Origins whose pages may send and query spans (CORS), comma-separated, or *."),
     flag("memory", "256MiB", "Memory for spans; the oldest are evicted."),
     flag("file", "", "Journal file; replayed at startup."),
     flag("file-size", "512MiB", "Maximum size of the journal, including the rotated file (.1)."),

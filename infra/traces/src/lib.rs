@@ -2,6 +2,7 @@
 
 pub mod app;
 pub mod config;
+mod cors;
 mod http;
 mod jaeger;
 pub mod journal;

@@ -28,7 +28,10 @@ async function showState() {
 document.getElementById("jump").addEventListener("submit", (event) => {
   event.preventDefault();
   const id = document.getElementById("trace-id").value.trim();
-  if (id) location.href = `/trace/${encodeURIComponent(id)}`;
+  const isOrderId = /^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$/i.test(id);
+  const search = new URLSearchParams({ tags: `plumbline.order.id=${id.toLowerCase()}`, lookback: "48h" });
+  if (isOrderId) location.href = `/search?${search}`;
+  else if (id) location.href = `/trace/${encodeURIComponent(id)}`;
 });
 
 document.addEventListener("keydown", (event) => {

@@ -14,12 +14,23 @@ export async function showSearch(main) {
   const given = new URLSearchParams(location.search);
   const results = make("section", { class: "results", "aria-label": "Search results" });
   const services = await ask("/api/services").then((body) => body.data ?? [], () => []);
+  if (!given.get("service")) await chooseDefaults(services, given);
   const form = searchForm(services, given, results);
   main.replaceChildren(make("div", { class: "search" }, form, results));
   if (services.length === 0) {
     results.replaceChildren(notice("No traces yet. Send spans via OTLP to port 4317 (gRPC) or 4318 (HTTP)."));
-  } else if (given.get("service")) find(form, results);
-  else results.replaceChildren(notice("Select a service to search for traces."));
+  } else find(form, results);
+}
+
+/** Selects the latest orders, if there are any. Otherwise health checks would fill the first page. */
+async function chooseDefaults(services, given) {
+  const service = services.find((name) => /(^|-)order$/.test(name));
+  if (!service) return;
+  given.set("service", service);
+  if (given.get("tags")) return;
+  const { data } = await ask(`/api/services/${encodeURIComponent(service)}/operations`).catch(() => ({}));
+  if (data?.includes("POST /orders")) given.set("operation", "POST /orders");
+  given.set("lookback", "48h");
 }
 
 function searchForm(services, given, results) {

@@ -1,6 +1,6 @@
 //! Searches for traces.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 
 use super::{
     Store,
@@ -32,20 +32,44 @@ pub struct Search {
 }
 
 impl Store {
-    /// Returns the traces that match, approximately the latest first.
+    /// Returns the traces whose matching spans started last, the latest first.
     #[must_use]
     pub fn search(&self, search: &Search) -> Vec<Vec<Span>> {
-        let mut ids = Vec::new();
-        let mut known = HashSet::new();
+        let mut latest = LatestTraces { limit: search.limit, ..LatestTraces::default() };
+        // Neither chunks nor their spans are ordered by time: several chunks fill up at once, and spans arrive late.
         self.for_each_chunk(|chunk| {
-            if ids.len() < search.limit {
-                for id in ChunkSearch::new(chunk, search).traces(search.limit - ids.len(), &known) {
-                    known.insert(id);
-                    ids.push(id);
-                }
+            if chunk.starts.is_some_and(|(_, last)| latest.admits(last)) {
+                ChunkSearch::new(chunk, search).add_matches(&mut latest);
             }
         });
+        let ids: Vec<_> = latest.by_start.into_iter().rev().map(|(_, id)| id).collect();
         self.traces(&ids).into_iter().filter(|spans| !spans.is_empty()).collect()
+    }
+}
+
+/// The latest traces found so far, each with the start of its latest matching span.
+#[derive(Default)]
+struct LatestTraces {
+    limit: usize,
+    by_start: BTreeSet<(u64, TraceId)>,
+    starts: HashMap<TraceId, u64>,
+}
+
+impl LatestTraces {
+    fn admits(&self, start: u64) -> bool {
+        self.by_start.len() < self.limit || self.by_start.first().is_some_and(|(oldest, _)| start > *oldest)
+    }
+
+    fn add(&mut self, id: TraceId, start: u64) {
+        let known = self.starts.entry(id).or_insert(start);
+        self.by_start.remove(&(*known, id));
+        *known = start.max(*known);
+        self.by_start.insert((*known, id));
+        if self.by_start.len() > self.limit
+            && let Some((_, oldest)) = self.by_start.pop_first()
+        {
+            self.starts.remove(&oldest);
+        }
     }
 }
 
@@ -86,37 +110,31 @@ impl<'c> ChunkSearch<'c> {
         Self { chunk, search, operations, tags, cannot_match }
     }
 
-    /// Returns up to `limit` matching traces that are not in `known`, latest spans first.
-    fn traces(mut self, limit: usize, known: &HashSet<TraceId>) -> Vec<TraceId> {
-        let mut ids = Vec::new();
+    fn add_matches(mut self, latest: &mut LatestTraces) {
         if self.cannot_match {
-            return ids;
+            return;
         }
         let chunk = self.chunk;
-        let mut checked = vec![false; chunk.traces.len()];
         for span in (0..chunk.spans() as u32).rev() {
-            if ids.len() >= limit {
-                break;
-            }
-            let operation = chunk.operation_of[span as usize] as usize;
-            let trace = chunk.trace_of[span as usize] as usize;
-            if !self.operations.get(operation).is_some_and(|matches| *matches) || checked.get(trace) != Some(&false) {
+            if self.operations.get(chunk.operation_of[span as usize] as usize) != Some(&true) {
                 continue;
             }
-            if self.matches(span) {
-                checked[trace] = true;
-                ids.extend(chunk.traces.get(trace).map(|trace| trace.id).filter(|id| !known.contains(id)));
+            let header = chunk.header(span);
+            if latest.admits(header.start)
+                && self.matches(span, &header)
+                && let Some(trace) = chunk.traces.get(chunk.trace_of[span as usize] as usize)
+            {
+                latest.add(trace.id, header.start);
             }
         }
-        ids
     }
 
-    fn matches(&mut self, span: u32) -> bool {
+    fn matches(&mut self, span: u32, header: &SpanHeader<'c>) -> bool {
         let Search { start, end, shortest, longest, .. } = *self.search;
-        let header = self.chunk.header(span);
+
         let duration = header.duration();
         let in_range = (start..=end).contains(&header.start) && (shortest..=longest).contains(&duration);
-        in_range && (self.tags.is_empty() || self.matches_tags(span, &header))
+        in_range && (self.tags.is_empty() || self.matches_tags(span, header))
     }
 
     fn matches_tags(&mut self, span: u32, header: &SpanHeader<'c>) -> bool {

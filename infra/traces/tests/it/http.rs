@@ -216,3 +216,17 @@ fn json_request(trace_id: &str, span_id: &str) -> Value {
         }] }],
     }] })
 }
+
+#[tokio::test]
+async fn only_pages_of_allowed_origins_may_send_and_query() {
+    let program = Program::start(&["--allowed-origins=http://localhost:3000/"]);
+    let client = reqwest::Client::new();
+    for (origin, allowed) in [("http://localhost:3000", true), ("http://localhost:3001", false)] {
+        let preflight = client.request(reqwest::Method::OPTIONS, format!("http://{}/v1/traces", program.otlp_http));
+        for request in [preflight, client.get(format!("http://{}/api/services", program.query))] {
+            let response = request.header("Origin", origin).send().await.unwrap();
+            assert_eq!(response.headers().contains_key("access-control-allow-origin"), allowed);
+            assert!(response.status().is_success() || !allowed);
+        }
+    }
+}

@@ -109,3 +109,22 @@ async fn startup_errors_name_the_cause() {
     }
     assert!(program.terminate());
 }
+
+#[tokio::test]
+async fn a_search_returns_the_newest_traces_whatever_their_chunks() {
+    let program = Program::start(&["--memory=2MiB"]);
+    let mut spans: Vec<_> = (1..=3_001).map(|id| span(id, 1, 0, "work")).collect();
+    let first = spans[0].start_time_unix_nano;
+    for (span, n) in spans.iter_mut().zip(0..) {
+        span.start_time_unix_nano = first + n;
+    }
+    let shuffled = (0..3_001).map(|n| spans[n * 1_237 % 3_001].clone()).collect();
+    program.post_protobuf(request("shop", shuffled).encode_to_vec()).await;
+    let (_, found) = program.get_json("/api/traces?service=shop&limit=20").await;
+    let ids = found["data"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|trace| u32::from_str_radix(trace["traceID"].as_str().unwrap(), 16).unwrap());
+    assert_eq!(Vec::from_iter(ids), Vec::from_iter((2_982..=3_001).rev()));
+}
