@@ -46,6 +46,7 @@ x-environment: &environment
   PLUMBLINE_OPERATOR_TOKEN: ${PLUMBLINE_OPERATOR_TOKEN:-development-operator-token}
   PLUMBLINE_SESSION_KEY: ${PLUMBLINE_SESSION_KEY:-development-session-key}
   PLUMBLINE_LOG: ${PLUMBLINE_LOG:-info}
+  PLUMBLINE_ALLOWED_ORIGINS: ${PLUMBLINE_ALLOWED_ORIGINS:-}
   # Jaeger accepts only spans.
   OTEL_EXPORTER_OTLP_TRACES_ENDPOINT: http://jaeger:4317
   OTEL_TRACES_SAMPLER: ${OTEL_TRACES_SAMPLER:-parentbased_always_on}
@@ -210,10 +211,13 @@ services:
     # The image's fast shutdown can take a while after a load.
     stop_grace_period: 30s
     healthcheck:
-      # Over TCP, because during the init script the server only listens on its Unix socket.
-      test: ["CMD", "pg_isready", "--quiet", "--host=127.0.0.1", "--username=postgres"]
+      # Over TCP, because during the init script the server only listens on its Unix socket. The image never repeats
+      # an init script that was interrupted, so the check does.
+      test:
+        - CMD-SHELL
+        - pg_isready --quiet --host=127.0.0.1 --username=postgres && bash /docker-entrypoint-initdb.d/databases.sh
       interval: 2s
-      timeout: 3s
+      timeout: 30s
       retries: 15
       start_period: 60s
 
@@ -242,7 +246,8 @@ services:
       KAFKA_REPLICA_FETCH_MAX_BYTES: 4194304
       KAFKA_GROUP_INITIAL_REBALANCE_DELAY_MS: 0
       KAFKA_LOG_CLEANER_DEDUPE_BUFFER_SIZE: 2097152
-      # There is only one broker.
+      # There is only one broker, so messages are synced before they are acknowledged.
+      KAFKA_LOG_FLUSH_INTERVAL_MESSAGES: 1
       KAFKA_OFFSETS_TOPIC_NUM_PARTITIONS: 4
       KAFKA_OFFSETS_TOPIC_REPLICATION_FACTOR: 1
       KAFKA_TRANSACTION_STATE_LOG_REPLICATION_FACTOR: 1

@@ -17,15 +17,15 @@ services:
     shm_size: 256m
     user: postgres
     entrypoint: ["/usr/local/bin/follow"]
-    # The primary's settings: with fewer connections, the replica would refuse to start. The feedback keeps the primary
-    # from vacuuming rows that are still read here.
+    # The primary's settings: with fewer connections, the replica would refuse to start. There is no
+    # hot_standby_feedback: the slot of a stopped replica would prevent all vacuuming on the primary.
     command:
       - --listen_addresses=*
       - --max_connections=200
       - --shared_buffers=256MB
       - --max_wal_size=4GB
       - --jit=off
-      - --hot_standby_feedback=on
+      - --max_standby_streaming_delay=1s
       - --wal_receiver_status_interval=1s
       - --wal_retrieve_retry_interval=100ms
     environment:

@@ -104,6 +104,11 @@ impl DataFolder {
         Ok(folder)
     }
 
+    /// Returns the folder of the built-in trace store.
+    pub(crate) fn traces(&self) -> PathBuf {
+        self.path.join("traces")
+    }
+
     /// Returns the folder of the web UI for a Jaeger that has none.
     pub(crate) fn traces_page(&self) -> PathBuf {
         self.path.join("traces-page")
@@ -140,6 +145,7 @@ fn create_layout(folder: &Path, user: Option<User>) -> io::Result<()> {
         folder::create_dir(&folder.join("servers").join(server.name()), 0o700, user)?;
     }
     folder::create_dir(&folder.join("coordinators"), 0o700, None)?;
+    folder::create_dir(&folder.join("traces"), 0o700, None)?;
     fs::create_dir_all(folder.join("logs"))
 }
 

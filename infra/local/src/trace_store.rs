@@ -1,6 +1,7 @@
 //! The trace store of a shop.
 
 use std::{
+    collections::BTreeMap,
     fs, io,
     net::SocketAddr,
     path::{Path, PathBuf},
@@ -18,6 +19,7 @@ use crate::{
 
 /// The program of the built-in store.
 const PROGRAM: &str = "plumbline-traces";
+const VARIABLE_PREFIX: &str = "PLUMBLINE_TRACES_";
 /// The name in commands and messages.
 pub(crate) const NAME: &str = "traces";
 /// Port of the API and the web UI: Jaeger's default.
@@ -122,6 +124,7 @@ pub(crate) struct TraceStoreLauncher {
     program: TraceStoreProgram,
     program_file: PathBuf,
     log: PathBuf,
+    journal: PathBuf,
     /// The folder of the web UI for a Jaeger that has none.
     page: Option<PathBuf>,
     query: ReservedPort,
@@ -158,6 +161,7 @@ impl TraceStoreLauncher {
             program,
             program_file,
             log,
+            journal: data_folder.traces().join("journal"),
             page,
             query: reserve(QUERY_PORT)?,
             grpc: reserve(GRPC_PORT)?,
@@ -188,13 +192,19 @@ impl TraceStoreLauncher {
         vec![self.query, self.grpc, self.http]
     }
 
-    pub(crate) fn spec(&self) -> ProcessSpec {
+    /// `variables` are those of the services. The built-in store gets its own, and the allowed origins.
+    pub(crate) fn spec(&self, variables: &BTreeMap<String, String>) -> ProcessSpec {
         match &self.program {
             TraceStoreProgram::Embedded => {
                 let flags = [("--query", &self.query), ("--otlp-grpc", &self.grpc), ("--otlp-http", &self.http)];
                 let flags = flags.map(|(flag, port)| [flag.to_owned(), port.address().to_string()]);
+                let origins = variables.get("PLUMBLINE_ALLOWED_ORIGINS").cloned().unwrap_or_default();
+                let defaults = [("FILE", self.journal.display().to_string()), ("ALLOWED_ORIGINS", origins)];
+                let mut env = BTreeMap::from(defaults.map(|(name, value)| (format!("{VARIABLE_PREFIX}{name}"), value)));
+                env.extend(variables.clone().into_iter().filter(|(name, _)| name.starts_with(VARIABLE_PREFIX)));
                 ProcessSpec {
                     args: flags.into_iter().flatten().collect(),
+                    env: env.into_iter().collect(),
                     ..ProcessSpec::new(NAME, &self.program_file, &self.log)
                 }
             }

@@ -12,7 +12,7 @@ const ORDERS_FILE: &str = "tests/it/orders.csv";
 
 #[test]
 fn shop_can_be_started_used_audited_and_stopped() {
-    let shop = Installation::new();
+    let mut shop = Installation::new();
     let up = shop.up();
     for words in ["postgres", "kafka", "inventory#1", "ready in", "operator token"] {
         assert!(up.stdout.contains(words), "{words}: {}", up.stdout);
@@ -22,9 +22,11 @@ fn shop_can_be_started_used_audited_and_stopped() {
     shop.run(&["up", "--detach"]).failure(1, &["already running", "./plumbline down", "--data-dir"]);
 
     let file = format!("{}/{ORDERS_FILE}", env!("CARGO_MANIFEST_DIR"));
-    let seeded = shop.run(&["seed", &file]).success();
+    let unseeded = shop.run(&["load", "replay", &file, "--rate", "50"]).failure(1, &["expected duration"]);
+    assert!(unseeded.stdout.contains("400"), "{unseeded:#?}");
+    let seeded = shop.run(&["seed", &file, "--stock-cover", "3"]).success();
     assert!(seeded.stdout.contains("seeded 2 products (2 new or changed)"), "{}", seeded.stdout);
-    let again = shop.run(&["seed", &file]).success();
+    let again = shop.run(&["seed", &file, "--stock-cover", "3"]).success();
     assert!(again.stdout.contains("stock added for 0, unchanged for 2"), "{}", again.stdout);
 
     let order = shop.run(&["order", "85123A=2", "--key", "k1"]).success();
@@ -39,6 +41,15 @@ fn shop_can_be_started_used_audited_and_stopped() {
     );
     shop.run(&["order", "NOSUCH=1"]).failure(1, &["status 400", "/lines/0/sku"]);
 
+    let traced = traced_order(&shop);
+    let shown = shop.run(&["order", "show", traced["order"]["id"].as_str().unwrap(), "--json"]).success().json();
+    assert_eq!((&shown["order"], &shown["timeline"]), (&traced["order"], &traced["timeline"]));
+    shop.run(&["restart", "recommendation"]).success();
+    traced_order(&shop);
+    assert_eq!(recommendation_spans(&shop, &traced), 1, "reading the topic again adds no spans");
+    assert_eq!(Vec::from_iter(shop.complete(&["kill", "inv"]).lines()), ["inventory", "inventory#1"]);
+    assert!(shop.complete(&["settings", "set", "inventory.lo"]).contains("inventory.locks.strategy"));
+
     shop.run(&["kill", "inventory"]).success();
     let status = shop.run(&["status"]).success();
     assert!(
@@ -47,7 +58,7 @@ fn shop_can_be_started_used_audited_and_stopped() {
     );
     let waiting = shop.run(&["order", "85123A=1", "--wait", "0"]).success();
     assert!(waiting.stdout.contains("PENDING"), "{}", waiting.stdout);
-    shop.run(&["audit", "--patience", "0"]).failure(1, &[]);
+    assert_pending_order_fails_the_audit(&shop);
     shop.run(&["restart", "inventory"]).success();
 
     let replay = shop.run(&["load", "replay", &file, "--rate", "50"]).success();
@@ -63,9 +74,21 @@ fn shop_can_be_started_used_audited_and_stopped() {
     wait_until("all processes have exited", || shop.processes().is_empty());
     shop.run(&["status"]).failure(1, &["no shop is running in"]);
 
+    shop.change_ports();
+    fs::remove_dir_all(shop.data_dir().join("servers/kafka")).unwrap();
     shop.up();
     let kept = shop.run(&["audit"]).success();
     assert_eq!(counts(&kept), counts(&audit), "the data are kept");
+    assert_eq!(recommendation_spans(&shop, &traced), 1, "traces are kept");
+    wait_until("the catalogue is published again", || shop.run(&["order", "85123A=1"]).code == Some(0));
+    traced_order(&shop);
+    shop.run(&["audit"]).success();
+
+    shop.run(&["reset"]).failure(1, &["--yes"]);
+    fs::write(shop.data_dir().join("notes.txt"), "mine").unwrap();
+    shop.run(&["reset", "--yes"]).success();
+    let left = fs::read_dir(shop.data_dir()).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    assert_eq!(Vec::from_iter(left.filter(|name| !name.ends_with(".lock"))), ["notes.txt"]);
 }
 
 /// Returns the lines with the numbers of audited rows.
@@ -73,20 +96,27 @@ fn counts(audit: &Outcome) -> Vec<&str> {
     audit.stdout.lines().take(5).collect()
 }
 
-#[test]
-fn audit_reports_violations_and_fails() {
-    let shop = Installation::new();
-    shop.up();
-    let file = format!("{}/{ORDERS_FILE}", env!("CARGO_MANIFEST_DIR"));
-    shop.run(&["seed", &file]).success();
-    shop.run(&["kill", "inventory"]).success();
-    shop.run(&["order", "85123A=1", "--wait", "0"]).success();
-    let audit = shop.run(&["audit", "--patience", "0"]);
-    assert_eq!(audit.code, Some(1), "{audit:#?}");
+fn assert_pending_order_fails_the_audit(shop: &Installation) {
+    let audit = shop.run(&["audit", "--patience", "0"]).failure(1, &[]);
     assert!(audit.stdout.contains("every_order_is_final") && audit.stdout.contains("PENDING"), "{audit:#?}");
-    let json = shop.run(&["audit", "--patience", "0", "--json"]);
-    assert_eq!(json.code, Some(1));
-    assert!(serde_json::from_str::<serde_json::Value>(&json.stdout).is_ok(), "{}", json.stdout);
+    assert!(shop.run(&["audit", "--patience", "0", "--json"]).failure(1, &[]).json().is_object());
+}
+
+/// Returns the number of spans that the recommendation service has in the trace of an order.
+fn recommendation_spans(shop: &Installation, order: &Value) -> usize {
+    let trace = &shop.get(16686, &format!("/api/traces/{}", order["trace_id"].as_str().unwrap()))["data"][0];
+    let spans = trace["spans"].as_array().into_iter().flatten();
+    spans
+        .filter(|span| trace["processes"][span["processID"].as_str().unwrap()]["serviceName"] == "recommendation")
+        .count()
+}
+
+/// Places an order, and waits until it is confirmed and the recommendation service has reported it.
+fn traced_order(shop: &Installation) -> Value {
+    let order = shop.run(&["order", "85123A=1", "--json", "--wait", "30"]).success().json();
+    assert_eq!(order["order"]["status"], "CONFIRMED");
+    wait_until("the trace is complete", || recommendation_spans(shop, &order) > 0);
+    order
 }
 
 #[test]

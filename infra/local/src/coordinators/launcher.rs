@@ -108,7 +108,9 @@ impl MemberLauncher {
         ]
         .map(|(flag, value)| [flag.to_owned(), value.to_owned()]);
         let spec = ProcessSpec::new(part_name(self.number), &self.program, &self.log);
-        ProcessSpec { args: flags.into_iter().flatten().collect(), dir: self.folder.clone(), ..spec }
+        // Lets the port offset change between starts. As a variable, because etcd would refuse the flag.
+        let env = vec![("ETCD_PIN_INITIAL_CLUSTER".to_owned(), "true".to_owned())];
+        ProcessSpec { env, args: flags.into_iter().flatten().collect(), dir: self.folder.clone(), ..spec }
     }
 
     pub(crate) async fn check_ready(&self) -> io::Result<()> {

@@ -147,7 +147,7 @@ async fn create_class_data(
         port: ReservedPort::reserve_any().map_err(InstallError::Port)?,
         controller_port: ReservedPort::reserve_any().map_err(InstallError::Port)?,
         class_data: ClassData::Make(fresh.clone()),
-        quick: true,
+        durable: false,
     };
     broker.prepare(&data_folder).map_err(failed)?;
     let process = Process::spawn(broker.spec(&data_folder), &data_folder.reaper)?;

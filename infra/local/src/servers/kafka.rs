@@ -34,8 +34,9 @@ pub(crate) struct KafkaLauncher {
     pub(crate) port: ReservedPort,
     pub(crate) controller_port: ReservedPort,
     pub(crate) class_data: ClassData,
-    /// Reduces JIT compilation. Startup takes a third less time, but throughput under load is lower.
-    pub(crate) quick: bool,
+    /// Whether messages are synced before they are acknowledged. Otherwise JIT compilation is reduced, too: startup takes a
+    /// third less time, but throughput under load is lower.
+    pub(crate) durable: bool,
 }
 
 impl KafkaLauncher {
@@ -50,7 +51,11 @@ impl KafkaLauncher {
             std::fs::rename(&staging, &log)?;
         }
         folder::create_dir(&temp_dir, 0o700, data_folder.user)?;
-        let config = broker_config(&log, self.port.port(), self.controller_port.port());
+        let mut config = broker_config(&log, self.port.port(), self.controller_port.port());
+        if self.durable {
+            // By default Kafka relies on replicas instead of the disk, and there are none.
+            config.push_str("log.flush.interval.messages=1\n");
+        }
         folder::write_file(&dir.join("server.properties"), &config, 0o600, data_folder.user)
     }
 
@@ -59,7 +64,7 @@ impl KafkaLauncher {
         let mut args: Vec<String> = ["-Xmx256m", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-XX:+ExitOnOutOfMemoryError"]
             .map(String::from)
             .to_vec();
-        args.extend(self.quick.then(|| "-XX:TieredStopAtLevel=1".to_owned()));
+        args.extend((!self.durable).then(|| "-XX:TieredStopAtLevel=1".to_owned()));
         args.push(match &self.class_data {
             ClassData::Use => format!("-XX:SharedArchiveFile={}", self.kafka.class_data().display()),
             ClassData::Make(file) => format!("-XX:ArchiveClassesAtExit={}", file.display()),

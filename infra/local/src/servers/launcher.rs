@@ -76,7 +76,7 @@ impl ServerLauncher {
                 let (java, controller_port) =
                     (programs.java.program.clone(), context.reserve_port(server, CONTROLLER_PORT_DISTANCE)?);
                 let class_data = ClassData::Use;
-                Self::Kafka(Box::new(KafkaLauncher { java, kafka, port, controller_port, class_data, quick: !durable }))
+                Self::Kafka(Box::new(KafkaLauncher { java, kafka, port, controller_port, class_data, durable }))
             }
         })
     }

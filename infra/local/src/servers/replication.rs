@@ -147,8 +147,9 @@ pub(super) fn replica_config(primary: &Postgres) -> String {
 primary_conninfo = 'host={host} port={port} user={REPLICATOR} password={password} application_name=replica'
 primary_slot_name = '{SLOT}'
 hot_standby = on
-# The primary keeps rows that queries on the replica still read, so that these queries are not cancelled.
-hot_standby_feedback = on
+# No hot_standby_feedback: the slot of a stopped replica would prevent all vacuuming on the primary. Queries that
+# conflict with the replay are cancelled instead, and the services repeat them on the primary.
+max_standby_streaming_delay = 1s
 wal_receiver_status_interval = 1s
 # Reconnect quickly after a restart of the primary.
 wal_retrieve_retry_interval = 100ms

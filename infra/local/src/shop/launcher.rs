@@ -193,6 +193,10 @@ fn process_specs(
     let log = environment.logs.join(format!("{name}.log"));
     let spec = |first| {
         let mut variables = config.env.clone();
+        // One name for all services would merge them in traces.
+        if let Some(name) = variables.get_mut("OTEL_SERVICE_NAME").filter(|name| !name.is_empty()) {
+            *name = format!("{name}-{service}");
+        }
         let set = environment.variables(service, number, address);
         variables.extend(set.into_iter().map(|(name, value)| (name.to_owned(), value)));
         variables.extend(overrides(config, service, number, first));

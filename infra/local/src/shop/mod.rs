@@ -336,7 +336,7 @@ fn start_traces(
     let Some(program) = program else { return Ok((Vec::new(), None)) };
     let store = trace_store::TraceStoreLauncher::new(program, config.ports, programs, data_folder)?;
     let (address, endpoint, readiness_path, spec) =
-        (store.address(), store.endpoint(), store.readiness_path(), store.spec());
+        (store.address(), store.endpoint(), store.readiness_path(), store.spec(&config.env));
     let instance_config = InstanceConfig { part: Part::Traces, address, readiness_path, ports: store.into_ports() };
     let instance =
         Instance::start(instance_config, (spec.clone(), spec), &data_folder.reaper).map_err(NotReady::from)?;

@@ -235,3 +235,44 @@ async fn replica_requires_a_primary() {
     let error = Servers::start(Config::test([Server::Replica]), |_| {}).await.unwrap_err();
     assert!(matches!(error, StartError::NoPrimary), "{error}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn killed_replica_does_not_prevent_vacuuming() {
+    let servers = testkit::private_replicated_postgres().await;
+    let (primary, replica) = database(&servers).await;
+    run(&primary, "INSERT INTO counted SELECT generate_series(1, 1000)").await;
+    wait_for("all rows", async || read(&replica, COUNT).await.filter(|count| *count == 1000)).await;
+    servers.kill(Server::Replica).await.unwrap();
+    run(&primary, "DELETE FROM counted").await;
+    wait_for("the rows to be removed", async || {
+        run(&primary, "VACUUM counted").await;
+        read(&primary, "SELECT pg_relation_size('counted')::int").await.filter(|size| *size == 0)
+    })
+    .await;
+    servers.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn init_script_of_the_containers_completes_an_interrupted_run() {
+    let servers = start([Server::Postgres]).await;
+    let url = servers.postgres().url("postgres", "plumbline");
+    run(&url, "CREATE ROLE plumbline_order LOGIN PASSWORD 'secret'").await;
+    let (address, data) = (servers.postgres().address(), tempfile::tempdir().unwrap());
+    std::fs::write(data.path().join("pg_hba.conf"), "").unwrap();
+    let mut script =
+        std::process::Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/../docker/postgres/databases.sh"));
+    script.envs(
+        ["ORDER", "INVENTORY", "AUDIT", "REPLICATOR"].map(|role| (format!("PLUMBLINE_{role}_PASSWORD"), "secret")),
+    );
+    script.env("PGHOST", "127.0.0.1").env("PGPORT", address.port().to_string()).env("PGDATA", data.path());
+    script.env("POSTGRES_USER", "plumbline").env("PGPASSWORD", url.split([':', '@']).nth(2).unwrap());
+    // The second run finds a complete volume without the marker, as earlier releases left it.
+    for _ in 0..2 {
+        assert!(script.status().unwrap().success());
+        std::fs::remove_file(data.path().join("plumbline-initialized")).unwrap();
+    }
+    for (role, database) in [("order", "order"), ("inventory", "inventory"), ("audit", "order")] {
+        run(&format!("postgres://plumbline_{role}:secret@{address}/plumbline_{database}"), "SELECT").await;
+    }
+    servers.stop().await;
+}
