@@ -223,7 +223,14 @@ pub(crate) fn spawn_renewal(
     let stop = CancellationToken::new();
     let task = RenewalTask { lock, strategy, ttl, validity };
     let stopped = stop.clone();
-    tokio::spawn(async move { stopped.run_until_cancelled(task.run(sent)).await });
+    tokio::spawn(async move {
+        stopped.run_until_cancelled(task.renew_until_lost(sent)).await;
+        // A release also ends the validity, so the task may see both at once.
+        if !stopped.is_cancelled() {
+            METRICS.lost(strategy);
+            tracing::warn!(keys = %task.lock.keys, %strategy, "lock expired while held");
+        }
+    });
     stop.drop_guard()
 }
 
@@ -235,7 +242,7 @@ struct RenewalTask {
 }
 
 impl RenewalTask {
-    async fn run(self, acquired_at: Instant) {
+    async fn renew_until_lost(&self, acquired_at: Instant) {
         let mut next = acquired_at + self.ttl / 3;
         loop {
             tokio::select! {
@@ -260,7 +267,5 @@ impl RenewalTask {
                 }
             }
         }
-        METRICS.lost(self.strategy);
-        tracing::warn!(keys = %self.lock.keys, strategy = %self.strategy, "lock expired while held");
     }
 }

@@ -10,7 +10,10 @@ use telemetry::{
     logs::{Filter, Format},
 };
 use testkit::{SpanCollector, TestProcess, attribute, child::send};
-use tokio::runtime::Runtime;
+use tokio::{
+    runtime::{Builder, Runtime},
+    task::yield_now,
+};
 
 use crate::env::TIMEOUT;
 
@@ -39,10 +42,27 @@ pub(crate) fn record_telemetry(runtime: &Runtime, url: &str) {
         tokio::time::sleep(HOLD_TIME).await;
         assert!(guard.release().await.held);
     });
+    release_while_renewal_is_stalled(runtime, config);
     let metrics = testkit::without_scope(&telemetry::metrics::prometheus_text());
     metrics.lines().filter(|line| line.starts_with("plumbline_locks")).for_each(send);
     send("end");
     telemetry_guard.shutdown(Duration::from_secs(10));
+}
+
+/// The renewal task runs before and after the release but not during it, as on a busy machine.
+fn release_while_renewal_is_stalled(runtime: &Runtime, config: Config) {
+    let stalled = Builder::new_current_thread().enable_all().build().unwrap();
+    let (keys, request) = (Keys::one("c"), || Request::within(TIMEOUT));
+    let locks = runtime.block_on(async {
+        let locks = Locks::with_strategy(config, Strategy::Redis, None).unwrap();
+        // Opens the connection on the runtime that keeps running.
+        locks.lock(&keys, request()).await.unwrap().release().await;
+        locks
+    });
+    let guard = stalled.block_on(locks.lock(&keys, request())).unwrap();
+    stalled.block_on(yield_now());
+    assert!(runtime.block_on(guard.release()).held);
+    stalled.block_on(yield_now());
 }
 
 fn value(metrics: &[String], series: &str) -> f64 {
@@ -80,9 +100,9 @@ async fn locks_are_recorded_as_spans_and_metrics() {
     );
     let of = |name: &str, labels: &str| value(&metrics, &format!("plumbline_locks_{name}{{{labels}}}"));
     let (redis, outcome) = ("plumbline_lock_strategy=\"redis\"", "plumbline_outcome=");
-    assert_eq!(of("hold_seconds_count", redis), 1.0);
+    assert_eq!(of("hold_seconds_count", redis), 3.0);
     assert!(of("hold_seconds_sum", redis) >= HOLD_TIME.as_secs_f64());
-    assert_eq!(of("wait_seconds_count", &format!("{redis},{outcome}\"taken\"")), 1.0);
+    assert_eq!(of("wait_seconds_count", &format!("{redis},{outcome}\"taken\"")), 3.0);
     assert_eq!(of("wait_seconds_count", &format!("{redis},{outcome}\"busy\"")), 1.0);
     assert!(of("extensions_total", &format!("{redis},{outcome}\"extended\"")) >= 1.0);
     assert!(!metrics.iter().any(|line| line.starts_with("plumbline_locks_lost")), "{metrics:#?}");
