@@ -103,8 +103,8 @@ enum Command {
 }
 
 impl Command {
-    /// Returns whether the result depends on the shop's settings, parts or stock. Commands that stop or repair a shop must
-    /// not wait for it.
+    /// Returns whether the result depends on the shop's settings, parts or stock. Commands that stop or repair a shop
+    /// must not wait for it.
     fn uses_the_shop(&self) -> bool {
         use Command::{Audit, Consistency, Demo, Load, Locks, Order, Replica, Seed, Settings, Status};
         matches!(

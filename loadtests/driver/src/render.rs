@@ -41,11 +41,17 @@ impl Summary {
         };
         writeln!(f, "run {}: {mode}", self.run)?;
         writeln!(f, "orders scheduled {:>8} in {:.1} s", format_thousands(self.planned), self.seconds)?;
-        if self.dropped > 0 {
-            writeln!(f, "dropped         {:>9} not sent: in-flight limit reached", format_thousands(self.dropped))?;
-        }
+        self.write_dropped(f)?;
         let rate = format_thousands(self.acknowledged_per_second.round() as u64);
         writeln!(f, "acknowledged    {:>9} {rate}/s", format_thousands(self.acknowledged))
+    }
+
+    pub(crate) fn write_dropped(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.dropped == 0 {
+            return Ok(());
+        }
+        let cause = if self.interrupted { " before the interruption" } else { ": in-flight limit reached" };
+        writeln!(f, "dropped         {:>9} not sent{cause}", format_thousands(self.dropped))
     }
 
     pub(crate) fn write_failures(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

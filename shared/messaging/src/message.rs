@@ -153,8 +153,8 @@ impl Message {
         })
     }
 
-    /// Skips the message because its event type is unknown: counts it, and logs each type once. For a message of a batch,
-    /// use [`BatchMessage::skip_unknown_type`](crate::consumer::BatchMessage::skip_unknown_type).
+    /// Skips the message because its event type is unknown: counts it, and logs each type once. For a message of a
+    /// batch, use [`BatchMessage::skip_unknown_type`](crate::consumer::BatchMessage::skip_unknown_type).
     ///
     /// Consumers skip unknown types, so that a new producer can be started before they know its events.
     ///

@@ -74,6 +74,9 @@ fn shop_can_be_started_used_audited_and_stopped() {
     wait_until("all processes have exited", || shop.processes().is_empty());
     shop.run(&["status"]).failure(1, &["no shop is running in"]);
 
+    let kafka = fs::read_to_string(shop.data_dir().join("servers/kafka/server.properties")).unwrap();
+    assert!(kafka.contains("log.flush.interval.messages=1\n"), "a single broker must sync each write");
+
     shop.change_ports();
     fs::remove_dir_all(shop.data_dir().join("servers/kafka")).unwrap();
     shop.up();

@@ -34,8 +34,8 @@ pub(crate) struct KafkaLauncher {
     pub(crate) port: ReservedPort,
     pub(crate) controller_port: ReservedPort,
     pub(crate) class_data: ClassData,
-    /// Whether messages are synced before they are acknowledged. Otherwise JIT compilation is reduced, too: startup takes a
-    /// third less time, but throughput under load is lower.
+    /// Whether messages are synced before they are acknowledged. Otherwise JIT compilation is reduced, too: startup
+    /// takes a third less time, but throughput under load is lower.
     pub(crate) durable: bool,
 }
 

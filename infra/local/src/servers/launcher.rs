@@ -90,8 +90,8 @@ impl ServerLauncher {
         }
     }
 
-    /// Starts the server and returns its process, and the time until it responded. A replica waits up to `primary_timeout` for
-    /// its primary.
+    /// Starts the server and returns its process, and the time until it responded. A replica waits up to
+    /// `primary_timeout` for its primary.
     pub(super) async fn start(
         self: &Arc<Self>,
         data_folder: &Arc<DataFolder>,

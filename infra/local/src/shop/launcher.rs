@@ -250,10 +250,12 @@ mod tests {
         let mut config = Config::test();
         config.env.insert("PLUMBLINE_LISTEN".to_owned(), "0.0.0.0:80".to_owned());
         config.env.insert("PLUMBLINE_LOG".to_owned(), "debug".to_owned());
+        config.env.insert("OTEL_SERVICE_NAME".to_owned(), "staging".to_owned());
         let (order, _) = process_specs(&config, Path::new("/bin"), &environment(), (Service::Order, 2), address());
         assert_eq!(variable(&order, "PLUMBLINE_LISTEN").as_deref(), Some("127.0.0.1:9181"));
         assert_eq!(variable(&order, "PLUMBLINE_DATABASE_URL").as_deref(), Some("postgres://order"));
         assert_eq!(variable(&order, "PLUMBLINE_LOG").as_deref(), Some("debug"));
+        assert_eq!(variable(&order, "OTEL_SERVICE_NAME").as_deref(), Some("staging-order"));
         assert_eq!(variable(&order, "PLUMBLINE_OPERATOR_TOKEN"), None);
         assert_eq!(variable(&order, "PLUMBLINE_REDIS_URL"), None);
         assert_eq!(variable(&order, "PLUMBLINE_DATABASE_REPLICA_URL"), None);

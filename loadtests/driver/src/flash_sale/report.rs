@@ -130,9 +130,7 @@ impl fmt::Display for FlashSaleReport {
         writeln!(f, "run {}: flash sale of {}", self.run.run, self.sku)?;
         writeln!(f, "units           {:>9}", format_thousands(self.units))?;
         writeln!(f, "buyers          {:>9} in {:.1} s", format_thousands(self.buyers), self.run.seconds)?;
-        if self.run.dropped > 0 {
-            writeln!(f, "dropped         {:>9} not sent: in-flight limit reached", format_thousands(self.run.dropped))?;
-        }
+        self.run.write_dropped(f)?;
         self.run.write_failures(f)?;
         let rate = format_thousands(self.decided_per_second.round() as u64);
         writeln!(f, "sold            {:>9} confirmed, {rate}/s decided", format_thousands(self.sold))?;

@@ -68,8 +68,8 @@ struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    /// Returns the notation of the first value that has only one. Without such a value, returns the location of the first
-    /// whose meaning depends on the notation.
+    /// Returns the notation of the first value that has only one. Without such a value, returns the location of the
+    /// first whose meaning depends on the notation.
     fn detect<N: Copy, T: PartialEq>(
         &self,
         columns: &[Column],
@@ -99,13 +99,14 @@ impl<'a> Parser<'a> {
         let quantity = self.value(row, Column::Quantity, "is not an integer", |text| values::integer(text, decimal));
         let at =
             self.value(row, Column::Time, "is not a time, e.g. 2010-12-01T08:26", |text| values::time(text, dates));
-        let price = self.value(row, Column::Price, "is not a decimal number", |text| values::price(text, decimal));
+        let price =
+            self.value(row, Column::Price, "is not a decimal number such as 2.55", |text| values::price(text, decimal));
         let customer = customer.filter(|text| !values::is_missing(text)).map(CustomerId::try_from).transpose();
         let customer = customer.inspect_err(|error| self.reject(row, Column::Customer, &error.to_string())).ok()?;
         Some(Line {
             invoice: invoice?.to_owned(),
             code: code?.to_uppercase(),
-            description: self.text(row, Column::Description).replace(char::is_control, " "),
+            description: self.text(row, Column::Description).replace(char::is_control, " ").trim().to_owned(),
             quantity: quantity?,
             at: at?,
             price_pence: price?,

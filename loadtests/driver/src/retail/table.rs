@@ -109,7 +109,7 @@ fn guess_code_page(bytes: &[u8]) -> &'static Encoding {
     bytes.split_inclusive(|byte| *byte == b'\n').filter(|line| !line.is_ascii()).for_each(|line| {
         detector.feed(line, false);
     });
-    // In doubt Western European, in which the only such character of a British file is the pound sign.
+    // Prefer Western European: a British file often has no other hint than the pound sign.
     detector.guess(Some(b"uk"), false)
 }
 

@@ -126,8 +126,8 @@ fn time_of_day(text: &str) -> Option<Time> {
     Time::from_hms(hour, minute, second).ok()
 }
 
-/// Parses a price in pounds without floating point. Returns it in whole pence, with half a penny rounded away from zero,
-/// or `None` if the text is not a decimal number or the price is too large.
+/// Parses a price in pounds without floating point. Returns it in whole pence, with half a penny rounded away from
+/// zero, or `None` if the text is not a decimal number or the price is too large.
 fn pence(text: &str) -> Option<i64> {
     let (sign, digits) = match text.strip_prefix('-') {
         Some(rest) => (-1, rest),

@@ -129,7 +129,7 @@ fn errors_name_line_and_column() {
     );
     assert_eq!(
         error("1,A,A,1,2010-12-01T08:00,cheap,,F\n"),
-        "line 2: column \"unit_price\": \"cheap\" is not a decimal number"
+        "line 2: column \"unit_price\": \"cheap\" is not a decimal number such as 2.55"
     );
     assert!(error("1,A,A,1,2010-12-01T08:00,1,a b,F\n").starts_with("line 2: column \"customer_id\": \"a b\""));
     assert_eq!(error(&format!("{good}{good}1,A\n")), "line 4: has 2 fields, the header has 8");

@@ -53,8 +53,8 @@ impl Leadership {
 }
 
 impl Shared {
-    /// Returns the most up-to-date voter that is connected now. Raft considers a member active for up to an election timeout
-    /// after it has gone.
+    /// Returns the most up-to-date voter that is connected now. Raft considers a member active for up to an election
+    /// timeout after it has gone.
     pub(super) fn successor(&self, progress: &[PeerProgress]) -> Option<u64> {
         let is_voter = |id| self.store().members().get(id).is_some_and(|member| !member.is_learner);
         let candidates =

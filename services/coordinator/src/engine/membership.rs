@@ -195,7 +195,8 @@ pub async fn publish(engine: &Engine, client_urls: Vec<String>) -> bool {
     let attributes = MemberAttributes { id: member_id, name, client_urls };
     loop {
         let command = Command { operation: Some(Operation::MemberAttributes(attributes.clone())) };
-        // The attributes may also come from this member's own log, so only a leader can confirm that the store is current.
+        // The attributes may also come from this member's own log, so only a leader can confirm that the store is
+        // current.
         let confirmed = async {
             engine.wait_until_applied(&attributes).await;
             engine.read_index().await

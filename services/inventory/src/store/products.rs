@@ -138,8 +138,8 @@ impl Store {
         }
     }
 
-    /// Stores a product and its event in one transaction. An unchanged product is published again with the same version,
-    /// which repairs a topic that has lost it.
+    /// Stores a product and its event in one transaction. An unchanged product is published again with the same
+    /// version, which repairs a topic that has lost it.
     ///
     /// # Errors
     /// Returns an error if the database fails.

@@ -31,7 +31,8 @@ pub(super) struct InboxOffsets {
 #[derive(Default)]
 struct State {
     checkpoints: Checkpoints,
-    /// The checkpoints for the next comparison with Kafka. Newer ones could come from a log that has replaced the old one.
+    /// The checkpoints for the next comparison with Kafka. Newer ones could come from a log that has replaced the old
+    /// one.
     earlier: Checkpoints,
     /// Whether another consumer may have advanced the offsets.
     stale: bool,

@@ -148,8 +148,8 @@ pub(crate) async fn with_timeout<T>(call: impl Future<Output = Result<T, sqlx::E
 
 /// Runs the outbox, inbox and service migrations. Safe to run concurrently.
 ///
-/// `migrations` has the name and SQL of each version, from 1. `sqlx::migrate!` would list them, but it compiles sqlx and
-/// tokio a second time.
+/// `migrations` has the name and SQL of each version, from 1. `sqlx::migrate!` would list them, but it compiles sqlx
+/// and tokio a second time.
 ///
 /// # Errors
 /// Returns an error if the database fails or a migration fails.

@@ -68,8 +68,8 @@ pub(crate) enum OutboxMessage<'a> {
 }
 
 impl OutboxMessage<'_> {
-    /// Removes the payload and the large headers of a dead letter that Kafka would refuse, because the relay never skips a
-    /// message. The remaining headers locate the original.
+    /// Removes the payload and the large headers of a dead letter that Kafka would refuse, because the relay never
+    /// skips a message. The remaining headers locate the original.
     pub(crate) fn shrink_dead_letter(&mut self) {
         let Self::DeadLetter { key, headers, payload, .. } = self else { return };
         let size =

@@ -250,7 +250,8 @@ impl<R: Fn() -> EncodedMetrics> MetricsExportTask<R> {
         }
     }
 
-    /// Exports the current values. A failed export is not retried: the next one has all totals again, but deltas are lost.
+    /// Exports the current values. A failed export is not retried: the next one has all totals again, but deltas are
+    /// lost.
     async fn export(&mut self) {
         let EncodedMetrics { scopes, points } = (self.encode)();
         if points == 0 {

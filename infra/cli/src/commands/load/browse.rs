@@ -64,7 +64,8 @@ pub(crate) struct BrowseCommand {
     #[arg(long, value_name = "LEVEL", default_value_t = Level::Eventual)]
     level: Level,
 
-    /// CSV file or workbook of orders to take product popularity from, optionally gzipped [default: a month of real orders]
+    /// CSV file or workbook of orders to take product popularity from, optionally gzipped [default: a month of real
+    /// orders]
     #[arg(long, value_name = "FILE")]
     zipf_from: Option<PathBuf>,
 

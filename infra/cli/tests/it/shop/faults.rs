@@ -1,6 +1,6 @@
 //! Parts of a shop are killed, paused or crash during a replay.
 
-use std::time::Duration;
+use std::{net::TcpListener, time::Duration};
 
 use contracts::order::{Order, OrderStatus};
 use coordination::{
@@ -36,8 +36,12 @@ async fn acknowledged_orders_survive_the_death_of_any_part() {
 }
 
 async fn check_with_killed_instances(count: u16) {
-    let config =
+    let mut config =
         Config { instances: Service::ALL.into_iter().map(|service| (service, count)).collect(), ..Config::test() };
+    let proxy = TcpListener::bind("127.0.0.1:0").unwrap();
+    proxy.set_nonblocking(true).unwrap();
+    config.env.insert("http_proxy".to_owned(), format!("http://{}", proxy.local_addr().unwrap()));
+    config.env.extend(["no_proxy", "NO_PROXY"].map(|name| (name.to_owned(), String::new())));
     let test_shop = TestShop::start(config, 300).await;
     let mut replay = test_shop.replay(40);
     let cancellations = tokio::spawn(order_and_cancel(test_shop.urls(Service::Order), 60));
@@ -54,6 +58,7 @@ async fn check_with_killed_instances(count: u16) {
     // If the events of an order were reordered, inventory would receive the cancellation first and keep the reservation
     // of a CANCELLED order. The audit would report that.
     test_shop.finish(replay).await;
+    assert!(proxy.accept().is_err(), "instances call each other without the proxy");
 }
 
 /// Places orders and cancels each at once, through another instance. Returns the number of cancelled orders.

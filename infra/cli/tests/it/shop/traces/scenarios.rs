@@ -246,6 +246,7 @@ async fn dead_letters(customer: &Customer<'_>, shop: &Shop) {
             panic!("{:?}", trace.span_counts())
         };
         assert_eq!(sent.parent(&trace.id), Some(processed.id.as_str()));
+        assert_eq!(sent.text("messaging.destination.name"), Some(format!("{topic}.dlq").as_str()));
     }
 }
 
