@@ -216,6 +216,8 @@ impl Model {
             return Ok(());
         }
         let ready_before = self.ready_waiters();
+        let vacated =
+            if client.holds || client.is_queued { client.keys.clone() } else { self.stale_entries(&client).await };
         let script = Script::new(RELEASE);
         let mut invocation = script.prepare_invoke();
         for key in &client.keys {
@@ -225,8 +227,7 @@ impl Model {
         prop_assert_eq!(answer, if client.holds { client.keys.len() } else { 0 });
         self.start_request(number);
         let woken = self.woken().await;
-        // A waiter that had lost its place wakes nobody.
-        let has_unsubscribed = (client.holds || client.is_queued) && self.drop_unsubscribed(&client.keys);
+        let has_unsubscribed = self.drop_unsubscribed(&vacated);
         for now in self.ready_waiters().difference(&ready_before) {
             // A waiter behind an unsubscribed one is only woken for the released keys. For others it must retry.
             let by_retrying = has_unsubscribed && !woken.contains(now);
@@ -240,6 +241,22 @@ impl Model {
             );
         }
         Ok(())
+    }
+
+    /// Returns the keys whose queues still list a waiter that has lost its place. The scripts remove such entries
+    /// lazily, and leaving one wakes the next waiter.
+    async fn stale_entries(&mut self, client: &Client) -> BTreeSet<u8> {
+        let mut keys = BTreeSet::new();
+        for &key in &client.keys {
+            let ticket: Option<f64> = redis::cmd("ZSCORE")
+                .arg(format!("{PREFIX}line:{key}"))
+                .arg(&client.owner)
+                .query_async(&mut self.commands)
+                .await
+                .unwrap();
+            keys.extend(ticket.map(|_| key));
+        }
+        keys
     }
 
     /// Removes unsubscribed clients at the front of the queues, as a release does. They get their place back when they
@@ -367,4 +384,12 @@ async fn a_waiter_that_lost_its_place_wakes_nobody_when_it_leaves() {
     let lost = [request(0, &[2]), request(3, &[2]), Event::Flush];
     let left = [request(2, &[1]), request(1, &[1, 2]), Event::Subscribe(1, false), Event::Release(3), request(0, &[2])];
     run(&testkit::private_redis().await, lost.into_iter().chain(left).collect()).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_stalled_waiter_that_is_still_listed_wakes_the_next_when_it_leaves() {
+    let request = |client, keys: &[u8]| Event::Request(client, keys.iter().copied().collect());
+    let queued = [request(1, &[0]), request(3, &[0, 3]), Event::Subscribe(0, false), request(0, &[3])];
+    let left = [Event::Stall(3), Event::Release(3), request(2, &[3])];
+    run(&testkit::private_redis().await, queued.into_iter().chain(left).collect()).await.unwrap();
 }
