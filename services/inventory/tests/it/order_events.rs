@@ -277,3 +277,36 @@ async fn was_written(env: &TestEnv, text: &str) -> bool {
     let count: i64 = sqlx::query_scalar(held).bind(text.as_bytes()).fetch_one(&env.database).await.unwrap();
     count > 0
 }
+
+/// After a rebalance, the previous owner of a partition may still commit a part of its batch.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_cancellation_returns_stock_that_another_consumer_reserved_meanwhile() {
+    const IS_BLOCKED: &str =
+        "SELECT count(*) > 0 FROM pg_locks WHERE NOT granted AND pg_backend_pid() = ANY(pg_blocking_pids(pid))";
+    const RESERVE: &str = "
+        WITH taken AS (UPDATE stock SET available = available - 2, reserved = reserved + 2, version = version + 1)
+        INSERT INTO reservations (order_id, status, lines, lacking, decided_at, direct)
+        SELECT $1, status, lines, lacking, decided_at, direct FROM reservations";
+    let env = TestEnv::start().await;
+    env.stock_up(&[("A", 5)]).await;
+    let (order, lines) = (OrderId::generate(), [("A", 2)]);
+    env.wait_for_status(env.place(&lines).await, Held).await;
+
+    let mut other = env.database.begin().await.unwrap();
+    sqlx::query("SELECT FROM inbox_position FOR UPDATE").execute(&mut *other).await.unwrap();
+    env.publish(|batch| {
+        push(batch, &placed(order, &lines));
+        push(batch, &cancelled(order));
+    })
+    .await;
+    testkit::wait_until("the consumer to wait for the inbox", async || {
+        sqlx::query_scalar::<_, bool>(IS_BLOCKED).fetch_one(&mut *other).await.unwrap()
+    })
+    .await;
+    sqlx::query(RESERVE).bind(order.as_uuid()).execute(&mut *other).await.unwrap();
+    other.commit().await.unwrap();
+
+    env.wait_for_status(order, Released).await;
+    assert_eq!(env.level("A").await, (3, 2));
+    env.end().await;
+}

@@ -219,9 +219,15 @@ async fn load_state(
     mode: WriteMode,
     trace: Option<TraceContext>,
 ) -> Result<(StockState, stock::StockVersions, Duration), StockUpdateError> {
-    let (placed, _) = batch.orders();
+    let (placed, cancellations) = batch.orders();
     let selecting = reservations::statuses(connection, &placed);
     let placed_before = trace_statement("SELECT reservations", trace_if_any(trace, &placed), selecting).await?;
+    // The cancelled lines were read before the inbox was locked. The previous owner of the partition may have reserved
+    // such an order since, in a partial transaction. Releasing it without its lines would return no stock.
+    let lacks_lines = |order: &OrderId| cancellations.contains(&order.as_uuid()) && !cancelled.0.contains_key(order);
+    if placed_before.iter().any(|(order, origin)| !origin.direct && lacks_lines(order)) {
+        return Err(StockUpdateError::Superseded);
+    }
 
     let skus = batch.skus(&cancelled);
     let mut clock = Stopwatch::start();
