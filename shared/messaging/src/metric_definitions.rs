@@ -167,7 +167,7 @@ fn processing(topic: Arc<str>, group: &str) -> [KeyValue; 4] {
     ]
 }
 
-/// Returns the name of the measured pool, of which a service has one.
+/// Returns the name of the service's measured pool.
 pub(crate) fn pool_name() -> KeyValue {
     KeyValue::new("db.client.connection.pool.name", "primary")
 }

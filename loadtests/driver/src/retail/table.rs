@@ -11,7 +11,7 @@ use super::{ImportError, ImportOptions};
 
 /// Maximum size of a file, and of the content of a gzip file. The whole Online Retail data has 44 MiB.
 pub(super) const MAX_BYTES: u64 = 256 << 20;
-/// Number of rows in which the header is searched, because titles can precede it.
+/// Number of rows to search for the header, because titles can precede it.
 const HEADER_ROWS: usize = 50;
 
 /// The required columns, each with its other names. Case, spaces and punctuation are ignored.
@@ -87,7 +87,7 @@ fn read_csv(bytes: &[u8], options: &ImportOptions) -> Result<Table, ImportError>
     }
     let header_score =
         |delimiter: &u8| csv_rows(&text, *delimiter).take(HEADER_ROWS).flatten().map(|row| row.known_columns()).max();
-    // Of equally good delimiters, the last one wins.
+    // A tie goes to the last delimiter.
     let delimiter = [b'|', b'\t', b';', b','].into_iter().max_by_key(header_score).unwrap_or(b',');
     Ok(Table {
         implies_decimal_point: delimiter == b',',

@@ -35,7 +35,7 @@ pub(super) fn identifier(text: &str) -> Option<&str> {
     }
 }
 
-/// Returns whether the text stands for a missing value.
+/// Returns whether the text marks a missing value.
 pub(super) fn is_missing(text: &str) -> bool {
     ["", "-", "NA", "N/A", "#N/A", "NaN", "NULL", "None", "\\N"].iter().any(|word| text.eq_ignore_ascii_case(word))
 }

@@ -96,7 +96,7 @@ impl InboxOffsets {
         }
     }
 
-    /// Returns the checkpoints from which these messages continue, or `None` if the session ends.
+    /// Returns the checkpoints before these messages, or `None` if the session ends.
     pub(super) fn checkpoints_for(&self, messages: &[Message]) -> Option<Checkpoints> {
         let checkpoints = self.checkpoints();
         let contradicts = |message: &&Message| {

@@ -8,7 +8,7 @@ use super::{Destination, Protocol, TlsConfig};
 use crate::export::Signal;
 
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
-/// Stands for a timeout of 0, which means no limit.
+/// Replaces a timeout of 0, which means no limit.
 pub(super) const NO_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
 const GRPC_PORT: u16 = 4317;
 const EXPECTED_URL: &str = "expected a URL such as http://127.0.0.1:4317";
